@@ -39,7 +39,7 @@ const FILES: &[&str] = &[
 const ROOT: &str = "proto";
 
 /// Generates a server only for the protocol between members, and for the services that the client's tests imitate.
-/// `core/server` dispatches its calls by itself.
+/// The server dispatches its calls by itself.
 struct Services;
 
 impl ServiceGenerator for Services {

@@ -15,7 +15,8 @@ PACKAGES = ["--locked", "-p", "cfgstore-server", "-p", "cfgstore-cli", "-p", "cf
 OUTPUTS = {"cfgstored": "cfgstored", "cfgctl": "cfgctl", "libcfgstore_php.so": "cfgstore.so"}
 # CPU seconds of the large crates on one machine, and of any other crate. Only the estimate uses them.
 WEIGHTS = {
-    "cfgstore-server-core": 37, "cfgstore-server": 6, "cfgstore-replica": 23, "cfgstore-cli": 12,
+    "cfgstore-server-core": 25, "cfgstore-host": 10, "cfgstore-server-base": 3,
+    "cfgstore-server": 6, "cfgstore-replica": 23, "cfgstore-cli": 12,
     "openraft": 11, "cfgstore-client": 9,
     "prost-reflect": 9, "cfgstore-proto": 8, "regex-automata": 9, "syn": 11, "bindgen": 7, "tokio": 7, "rustls": 6,
     "cfgstore-php": 7, "cfgstore-store": 6, "rustix": 6, "ring": 8, "ext-php-rs": 6, "clang-sys": 5, "nom": 5,

@@ -189,20 +189,40 @@ fn the_server_keeps_its_order() {
     server.assert_order("", &[("context.rs", "tasks"), ("context.rs", "watch")]);
     server.assert_small_cycles("");
     let groups = server.groups("");
-    for core in ["context", "grpc", "host", "net", "listeners"] {
-        assert!(
-            groups[core] < groups["features"].min(groups["zookeeper"]),
-            "{core}"
-        );
+    assert!(groups["context"] < groups["features"].min(groups["zookeeper"]));
+}
+
+#[test]
+fn the_crates_below_the_server_keep_their_order() {
+    for root in ["server-base/src/lib.rs", "host/src/lib.rs"] {
+        let below = Crate::at(root);
+        below.assert_order("", &[]);
+        below.assert_small_cycles("");
     }
+}
+
+/// The default target would begin with the name of the crate, and a filter for `cfgstore_server` would drop the line.
+#[test]
+fn the_crates_below_the_server_name_the_target_of_each_log_line() {
+    let line = regex(r"\b(?:trace|debug|info|warn|error)!\(\s*(target:)?");
+    let core = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let mut files = ["server-base/src", "host/src"]
+        .map(|src| sources_in(&core.join(src)))
+        .concat();
+    files.retain(|file| {
+        line.captures_iter(&read(file))
+            .any(|found| found.get(1).is_none())
+    });
+    assert!(files.is_empty(), "{files:?}");
 }
 
 /// The methods in the pattern are those with which a `watch` channel returns a guard, or runs code under its lock.
 #[test]
 fn only_one_file_of_the_host_and_the_agent_has_locks() {
     let lock = regex(r"Mutex|RwLock|RefCell|\.(borrow\w*|wait_for|send_modify|send_if_modified)\(");
-    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("../server/src");
-    let mut files = [sources_in(&src.join("host")), sources_in(&src.join("agent"))].concat();
+    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("../host/src");
+    let folders = ["host", "agent", "../../server/src/mirror"];
+    let mut files = folders.map(|folder| sources_in(&src.join(folder))).concat();
     files.retain(|file| lock.is_match(&read(file)));
     assert_eq!(files, [src.join("host/sync.rs")], "use the types of that file");
 }
@@ -212,7 +232,7 @@ fn only_one_file_of_the_host_and_the_agent_has_locks() {
 fn only_one_file_of_the_server_proposes_to_the_replica() {
     let call = regex(r"\bmember\s*\.propose(_in_order|_as_leader|_in_order_as_leader)?\(");
     let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("../server/src");
-    let mut files = sources_in(&src);
+    let mut files = [sources_in(&src), sources_in(&src.join("../../host/src"))].concat();
     files.retain(|file| !file.to_string_lossy().ends_with("tests.rs"));
     files.retain(|file| call.is_match(without_tests(&read(file))));
     assert_eq!(files, [src.join("context/term.rs")]);

@@ -47,7 +47,7 @@ fn run(flags: Flags) -> Result<(), Box<dyn Error>> {
     cfgstore_daemon::raise_open_files_limit();
 
     // Both steps start threads: one that returns free memory to the system, and those of the runtime.
-    let runtime = allocator::start_releasing().and_then(|()| cfgstore_server::runtime());
+    let runtime = allocator::start_releasing().and_then(|()| cfgstore_server_base::runtime::runtime());
     let runtime = runtime.map_err(|error| {
         format!("no thread can be started: {error}; see ulimit -u, or TasksMax= of the unit")
     })?;

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use cfgstore_client::host::SERVICE_DIR;
 use cfgstore_replica::BootstrapError::{AlreadyBootstrapped, NotAdded};
 use cfgstore_replica::OpenError;
-use cfgstore_server::StartError;
+use cfgstore_server_base::start_error::StartError;
 
 /// This status is the `RestartPreventExitStatus` of `cfgstored.service`.
 const EXIT_CODE_REJECTED: u8 = 78;

@@ -1,10 +1,10 @@
 //! Recognises the paths of health checks.
 
-use crate::metrics::health::{HealthCheck, HealthEndpoint};
+use cfgstore_server_base::metrics::health::{HealthCheck, HealthEndpoint};
 
 /// The requested endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Probe {
+pub enum Probe {
     /// `/health`.
     Health,
     /// `/livez` or `/readyz`, with the selected checks.
@@ -13,7 +13,7 @@ pub(crate) enum Probe {
 
 impl Probe {
     /// Returns the probe for `path`, if there is one.
-    pub fn of(path: &str) -> Option<Probe> {
+    pub(crate) fn of(path: &str) -> Option<Probe> {
         if path == "/health" {
             return Some(Probe::Health);
         }

@@ -4,22 +4,22 @@ use std::any::Any;
 use std::sync::Arc;
 
 use cfgstore_replica::Member;
+use cfgstore_server_base::config::HostConfig;
+use cfgstore_server_base::errors::ClosedReason;
+use cfgstore_server_base::metrics::{Metrics, Registry};
+use cfgstore_server_base::stop::Stop;
+use cfgstore_server_base::workers::Workers;
 use futures_util::future::BoxFuture;
 use tonic::body::Body;
 use tonic::codegen::http::Response;
 
-use crate::config::HostConfig;
-use crate::errors::ClosedReason;
 use crate::host::mirrors::Rights;
-use crate::metrics::{Metrics, Registry};
 use crate::net::caller::Peer;
 use crate::probe::Probe;
-use crate::stop::Stop;
-use crate::workers::Workers;
 
 /// The server behind the listeners.
 #[derive(Clone)]
-pub(crate) enum Role {
+pub enum Role {
     /// It has a copy of the store, and takes part in Raft.
     Member(Arc<dyn MemberRole>),
     /// It forwards calls to the members.
@@ -27,7 +27,7 @@ pub(crate) enum Role {
 }
 
 /// What the listeners know of a member.
-pub(crate) trait MemberRole: Any + Send + Sync {
+pub trait MemberRole: Any + Send + Sync {
     /// Returns the settings that govern the listening sockets.
     fn config(&self) -> &HostConfig;
     /// Returns the signal of the shutdown.
@@ -47,9 +47,12 @@ pub(crate) trait MemberRole: Any + Send + Sync {
 }
 
 /// What the listeners know of an agent.
-pub(crate) trait AgentRole: Send + Sync {
+pub trait AgentRole: Send + Sync {
+    /// Returns the settings that govern the listening sockets.
     fn config(&self) -> &HostConfig;
+    /// Returns the signal of the shutdown.
     fn stop(&self) -> &Stop;
+    /// Returns the agent's metrics.
     fn registry(&self) -> &Registry;
     /// Returns why the mirror is not up to date. Anybody may ask, so the text names no address, user or path.
     fn fault(&self) -> Option<&'static str>;
@@ -70,6 +73,7 @@ impl Role {
         }
     }
 
+    /// Returns the signal of the shutdown.
     pub fn stop(&self) -> &Stop {
         match self {
             Role::Member(member) => member.stop(),
@@ -94,7 +98,7 @@ impl Role {
     }
 
     /// Returns whether the store is known to need no user. etcd does not say, so there a login counts as a sign that it does.
-    pub fn is_open_to_all(&self) -> bool {
+    pub(crate) fn is_open_to_all(&self) -> bool {
         match self {
             Role::Member(member) => !member.config().secure && self.is_auth_enabled() == Some(false),
             Role::Agent(agent) => agent
@@ -103,6 +107,7 @@ impl Role {
         }
     }
 
+    /// Returns the server's metrics.
     pub fn registry(&self) -> &Registry {
         match self {
             Role::Member(member) => &member.metrics().registry,

@@ -25,7 +25,7 @@ const MAX_OBJECT_CHARS: usize = 32 << 10;
 
 /// The kinds of audited events.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Event {
+pub enum Event {
     /// A password was checked.
     Login,
     /// A call was refused or ended because of its credentials, its permissions or a login limit.
@@ -35,8 +35,9 @@ pub(crate) enum Event {
 }
 
 impl Event {
-    pub const ALL: [Event; 3] = [Event::Login, Event::Refusal, Event::Admin];
+    pub(crate) const ALL: [Event; 3] = [Event::Login, Event::Refusal, Event::Admin];
 
+    /// Returns the name in the log and in labels.
     pub fn name(self) -> &'static str {
         match self {
             Event::Login => "login",
@@ -55,14 +56,15 @@ impl Event {
 
 /// The audit log of one member or agent.
 #[derive(Debug, Default)]
-pub(crate) struct AuditLog([Mutex<Counts>; Event::ALL.len()]);
+pub struct AuditLog([Mutex<Counts>; Event::ALL.len()]);
 
 /// The counts of one kind of event.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Counts {
+pub struct Counts {
+    /// The number of events since the start.
     pub total: u64,
     /// Number of events that got no line because of the rate limit.
-    pub omitted: u64,
+    pub(crate) omitted: u64,
     omitted_since_line: u64,
     second_ends: Option<Instant>,
     lines_in_second: u32,
@@ -93,6 +95,7 @@ impl AuditLog {
         );
     }
 
+    /// Returns the counts of one kind of event.
     pub fn counts(&self, event: Event) -> Counts {
         *self.0[event as usize].lock().ignore_poison()
     }

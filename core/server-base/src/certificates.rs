@@ -9,6 +9,8 @@ use cfgstore_tls::{Connector, Expiry, ServerTls};
 use crate::metrics::{Collector, Samples, catalog};
 use crate::runtime::ticks;
 
+const LOG: &str = "cfgstore_server::certificates";
+
 /// How often the files are examined for the log.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -17,7 +19,7 @@ const USER_LABEL: &str = "user";
 
 /// The TLS configurations of one process, whose certificates are monitored. Each is `None` if it is not in use.
 #[derive(Default)]
-pub(crate) struct Certificates {
+pub struct Certificates {
     /// The TLS of the ports for clients and metrics.
     pub client: Option<ServerTls>,
     /// The TLS between the members of the cluster.
@@ -143,7 +145,7 @@ async fn log_warnings(certificates: Weak<Certificates>) {
         let with_users = true;
         let warnings = certificates.warnings(with_users);
         for warning in warnings.iter().filter(|warning| !logged.contains(*warning)) {
-            tracing::warn!("{}", warning.message);
+            tracing::warn!(target: LOG, "{}", warning.message);
         }
         logged = warnings;
     }

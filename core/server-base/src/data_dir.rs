@@ -13,6 +13,8 @@ use cfgstore_os::data_dir::{OLD_LOG, WAL, read_host_role};
 use crate::placed::TrackedFile;
 use crate::start_error::StartError;
 
+const LOG: &str = "cfgstore_server::data_dir";
+
 /// An existing directory keeps its mode, with which an administrator can admit the server's group.
 const DIR_MODE: u32 = 0o700;
 
@@ -24,7 +26,7 @@ const OTHER_STORES: [(&str, &str); 3] = [("member", "etcd"), ("version-2", "ZooK
 
 /// An exclusive lock on a data directory, released on drop.
 #[derive(Debug)]
-pub(crate) struct DataDirLock {
+pub struct DataDirLock {
     file: File,
     /// See [`lock_directory`].
     directory: Option<File>,
@@ -69,7 +71,7 @@ fn check_user(paths: &HostPaths) -> Result<(), StartError> {
     if paths.autostart_lock().exists() {
         return Err(StartError::config("--data-dir", reason));
     }
-    tracing::warn!("{reason}");
+    tracing::warn!(target: LOG, "{reason}");
     Ok(())
 }
 
@@ -105,7 +107,7 @@ pub fn check_content(data_dir: &Path) -> Result<(), StartError> {
     };
     if read_host_role(data_dir).has_store {
         // The directory also contains a member, which must remain usable.
-        tracing::warn!(data_dir = %data_dir.display(), program, "the data directory also holds another program's data, which is not served");
+        tracing::warn!(target: LOG, data_dir = %data_dir.display(), program, "the data directory also holds another program's data, which is not served");
         return Ok(());
     }
     Err(StartError::OtherStore {
@@ -116,14 +118,14 @@ pub fn check_content(data_dir: &Path) -> Result<(), StartError> {
 
 /// Refuses to create a member above the directory of another, as after a restore into a subdirectory. It would
 /// serve an empty store without authentication.
-pub(crate) fn check_no_member_below(data_dir: &Path) -> Result<(), StartError> {
+pub fn check_no_member_below(data_dir: &Path) -> Result<(), StartError> {
     let is_member = |dir: &Path| read_host_role(dir).has_store && dir.join(WAL).is_dir();
     let entries = data_dir.read_dir().into_iter().flatten().flatten();
     let Some(below) = entries.map(|entry| entry.path()).find(|dir| is_member(dir)) else {
         return Ok(());
     };
     if is_member(data_dir) {
-        tracing::warn!(directory = %below.display(), "a subdirectory holds the data of another member, which is not served");
+        tracing::warn!(target: LOG, directory = %below.display(), "a subdirectory holds the data of another member, which is not served");
         return Ok(());
     }
     Err(StartError::config(

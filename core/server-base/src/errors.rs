@@ -12,11 +12,13 @@ use tonic::{Code, Status};
 
 use crate::violations;
 
+const LOG: &str = "cfgstore_server::errors";
+
 const HOW_TO_WRITE_VARIABLES: &str = "change them on a member, or join this host again with a token from \
     `cfgctl token create host --write-variables` and its other options";
 
 /// Converts the store's rejection of a command or a read.
-pub(crate) fn of_command(error: CommandError) -> Status {
+pub fn of_command(error: CommandError) -> Status {
     use CommandError as E;
     let (code, text) = match error {
         E::EmptyKey => (Code::InvalidArgument, "etcdserver: key is not provided"),
@@ -85,7 +87,7 @@ pub(crate) fn of_command(error: CommandError) -> Status {
 }
 
 /// Converts the refusal of a caller, or of a change of users or roles.
-pub(crate) fn of_auth(error: AuthError) -> Status {
+pub fn of_auth(error: AuthError) -> Status {
     use AuthError as E;
     let (code, text) = match error {
         E::PermissionDenied => (Code::PermissionDenied, "permission denied"),
@@ -118,7 +120,7 @@ fn cfgstore_error(code: Code, error: &dyn std::fmt::Display) -> Status {
 }
 
 /// Returns an error that etcd does not have, with its hint.
-pub(crate) fn refusal(code: Code, message: impl Into<Message>) -> Status {
+pub fn refusal(code: Code, message: impl Into<Message>) -> Status {
     cause!("cfgstore").because(message).into_status(code)
 }
 
@@ -128,17 +130,18 @@ fn about_keys(error: &CommandError) -> Status {
 }
 
 /// Returns the error for a request that had no effect because of concurrent writes.
-pub(crate) fn contention(reason: impl std::fmt::Display) -> Status {
+pub fn contention(reason: impl std::fmt::Display) -> Status {
     ErrorCode::Contention.attach(cfgstore_error(Code::Aborted, &reason))
 }
 
-pub(crate) fn changed_since(revision: i64, details: Message) -> Status {
+/// Returns the refusal of a write whose keys have changed after `revision`.
+pub fn changed_since(revision: i64, details: Message) -> Status {
     let message = cause!("changed since revision {revision}").because(details);
     ErrorCode::KeyChanged.attach(refusal(Code::FailedPrecondition, message))
 }
 
 /// Converts the error of a proposal that was not committed or whose outcome is unknown.
-pub(crate) fn of_propose(error: ProposeError) -> Status {
+pub fn of_propose(error: ProposeError) -> Status {
     use ProposeError as E;
     match error {
         E::NoLeader { .. } => no_leader(),
@@ -153,7 +156,7 @@ pub(crate) fn of_propose(error: ProposeError) -> Status {
         E::ShuttingDown => stopped(),
         E::Timeout { .. } => timed_out(),
         E::Unavailable { reason } => {
-            tracing::warn!(%reason, "the outcome of a write is unknown");
+            tracing::warn!(target: LOG, %reason, "the outcome of a write is unknown");
             Status::unavailable(EtcdError::TimedOutAfterLeaderFailure.text())
         }
         other => unexpected(&other),
@@ -161,7 +164,7 @@ pub(crate) fn of_propose(error: ProposeError) -> Status {
 }
 
 /// Converts the error of a linearizable read or a lease renewal.
-pub(crate) fn of_read(error: ReadError) -> Status {
+pub fn of_read(error: ReadError) -> Status {
     use ReadError as E;
     match error {
         E::NoLeader { .. } => no_leader(),
@@ -175,7 +178,7 @@ pub(crate) fn of_read(error: ReadError) -> Status {
 }
 
 /// Converts the error of a membership change or a leadership transfer.
-pub(crate) fn of_membership(error: MembershipError) -> Status {
+pub fn of_membership(error: MembershipError) -> Status {
     use MembershipError as E;
     let (code, text) = match error {
         E::NotFound { .. } => (Code::NotFound, "etcdserver: member not found"),
@@ -212,7 +215,7 @@ pub(crate) fn of_membership(error: MembershipError) -> Status {
 
 /// Replaces the status code with `Unknown`, like etcd's Lock and Election services, which forward only the
 /// message of an underlying error. Retryable errors keep their code, because clients depend on it.
-pub(crate) fn without_code(status: Status) -> Status {
+pub fn without_code(status: Status) -> Status {
     let is_refusal = matches!(
         status.code(),
         Code::InvalidArgument
@@ -229,11 +232,14 @@ pub(crate) fn without_code(status: Status) -> Status {
 }
 
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
-pub(crate) const DUPLICATE_WATCH_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
-pub(crate) const EMPTY_WATCH_RANGE: &str = "mvcc: watcher range is empty";
+/// The reason to cancel a new watch whose id is in use.
+pub const DUPLICATE_WATCH_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
+/// The reason to cancel a new watch whose range can hold no key.
+pub const EMPTY_WATCH_RANGE: &str = "mvcc: watcher range is empty";
 const REQUEST_TOO_LARGE: &str = "etcdserver: request is too large";
 
-pub(crate) fn too_large() -> Status {
+/// Returns etcd's error for a request above the size limit.
+pub fn too_large() -> Status {
     Status::invalid_argument(REQUEST_TOO_LARGE)
 }
 
@@ -242,36 +248,43 @@ fn stalled() -> Status {
     ErrorCode::MemberStalled.attach(Status::unavailable("etcdserver: unhealthy cluster"))
 }
 
-pub(crate) fn no_space() -> Status {
+/// Returns etcd's error for a write beyond the quota.
+pub fn no_space() -> Status {
     Status::resource_exhausted("etcdserver: mvcc: database space exceeded")
 }
 
-pub(crate) fn stopped() -> Status {
+/// Returns etcd's error for a call that the shutdown has ended.
+pub fn stopped() -> Status {
     Status::unavailable("etcdserver: server stopped")
 }
 
-pub(crate) fn empty_key() -> Status {
+/// Returns etcd's error for a request without a key.
+pub fn empty_key() -> Status {
     of_command(CommandError::EmptyKey)
 }
 
 /// Returns the error of etcd's concurrency package for a lease that ended while its client waited for a lock.
-pub(crate) fn session_expired() -> Status {
+pub fn session_expired() -> Status {
     Status::unknown("mutex: session is expired")
 }
 
-pub(crate) fn no_leader() -> Status {
+/// Returns etcd's error for a call that needs a leader while there is none.
+pub fn no_leader() -> Status {
     Status::unavailable("etcdserver: no leader")
 }
 
-pub(crate) fn lease_not_found(id: i64) -> Status {
+/// Returns etcd's error for a lease that does not exist.
+pub fn lease_not_found(id: i64) -> Status {
     of_command(CommandError::LeaseNotFound { id })
 }
 
-pub(crate) fn not_leader() -> Status {
+/// Returns etcd's error for a call that only the leader serves.
+pub fn not_leader() -> Status {
     Status::failed_precondition("etcdserver: not leader")
 }
 
-pub(crate) fn not_for_learners() -> Status {
+/// Returns etcd's error for a call that only voters serve.
+pub fn not_for_learners() -> Status {
     Status::failed_precondition("etcdserver: rpc not supported for learner")
 }
 
@@ -280,7 +293,7 @@ pub(crate) fn timed_out() -> Status {
 }
 
 /// Returns whether a proposal has ended with any variant of [`timed_out`], and so may still be committed.
-pub(crate) fn is_timed_out(status: &Status) -> bool {
+pub fn is_timed_out(status: &Status) -> bool {
     use EtcdError::{TimedOut, TimedOutAfterLeaderFailure, TimedOutApplying, TimedOutUnconnected};
     matches!(
         EtcdError::of(status.message()),
@@ -289,21 +302,23 @@ pub(crate) fn is_timed_out(status: &Status) -> bool {
 }
 
 /// Like [`timed_out`], when the required members were unreachable.
-pub(crate) fn timed_out_unconnected() -> Status {
+pub fn timed_out_unconnected() -> Status {
     Status::unavailable("etcdserver: request timed out, possibly due to connection lost")
 }
 
 /// Returns the error for an exceeded call timeout. The code is `Unavailable`, because a write may have been
 /// committed.
-pub(crate) fn call_timed_out(limit: Duration) -> Status {
+pub fn call_timed_out(limit: Duration) -> Status {
     Status::unavailable(format!("cfgstore: the call was not complete within {limit:?}"))
 }
 
-pub(crate) fn invalid_urls() -> Status {
+/// Returns etcd's error for unusable peer URLs.
+pub fn invalid_urls() -> Status {
     of_membership(MembershipError::InvalidUrl { url: String::new() })
 }
 
-pub(crate) fn auth_not_enabled() -> Status {
+/// Returns etcd's error for a login while authentication is off.
+pub fn auth_not_enabled() -> Status {
     Status::failed_precondition("etcdserver: authentication is not enabled")
 }
 
@@ -332,12 +347,12 @@ pub enum ClosedReason {
 }
 
 /// With the code for a missing permission, agents would empty their mirrors, and some would exit.
-pub(crate) fn closed(reason: ClosedReason) -> Status {
+pub fn closed(reason: ClosedReason) -> Status {
     ErrorCode::AuthDisabled.attach(Status::failed_precondition(format!("cfgstore: {reason}")))
 }
 
 /// Replaces "permission denied" for a caller that has only the anonymous role.
-pub(crate) fn denied_to_anonymous() -> Status {
+pub fn denied_to_anonymous() -> Status {
     Message::new(
         "cfgstore: permission denied: this store has environments, so an anonymous client of a port may neither use \
          their keys nor administer the store",
@@ -346,17 +361,19 @@ pub(crate) fn denied_to_anonymous() -> Status {
     .into_status(Code::PermissionDenied)
 }
 
-pub(crate) fn invalid_token() -> Status {
+/// Returns etcd's error for an unknown or expired token.
+pub fn invalid_token() -> Status {
     Status::unauthenticated("etcdserver: invalid auth token")
 }
 
-pub(crate) fn login_failed() -> Status {
+/// Returns etcd's error for a wrong name or password.
+pub fn login_failed() -> Status {
     Status::invalid_argument("etcdserver: authentication failed, invalid user ID or password")
 }
 
 /// Returns whether a call failed because of its credentials or permissions. The code cannot show that; see
 /// [`without_code`].
-pub(crate) fn is_auth_refusal(status: &Status) -> bool {
+pub fn is_auth_refusal(status: &Status) -> bool {
     use EtcdError::{InvalidToken, NoUser, OldAuthRevision, PermissionDenied};
     matches!(
         EtcdError::of(status.message()),
@@ -365,38 +382,39 @@ pub(crate) fn is_auth_refusal(status: &Status) -> bool {
 }
 
 /// Returns the message for an exceeded watch limit.
-pub(crate) fn too_many_watches(limit: usize) -> String {
+pub fn too_many_watches(limit: usize) -> String {
     format!("cfgstore: this member serves {limit} watches, the most allowed; use another member")
 }
 
 /// The code is `Unavailable`, so that clients retry the read.
-pub(crate) fn too_many_large_responses() -> Status {
+pub fn too_many_large_responses() -> Status {
     Status::unavailable(
         "cfgstore: too many large responses are waiting to be read; retry, request fewer keys at a time, or use RangeStream",
     )
 }
 
 /// The code is `Unavailable`, so that etcd clients resume a watch where it stopped.
-pub(crate) fn read_too_slowly() -> Status {
+pub fn read_too_slowly() -> Status {
     Status::unavailable(
         "cfgstore: the client read this response too slowly, so it was dropped; retry the request",
     )
 }
 
-pub(crate) fn too_many_requests() -> Status {
+/// Returns etcd's error for a call beyond a limit on load.
+pub fn too_many_requests() -> Status {
     Status::resource_exhausted("etcdserver: too many requests")
 }
 
 /// Converts an error variant that has no mapping yet. The code is `Unavailable`, because a write may have
 /// been committed.
 fn unexpected(error: &dyn std::error::Error) -> Status {
-    tracing::error!(%error, "the error has no mapping to an etcd status");
+    tracing::error!(target: LOG, %error, "the error has no mapping to an etcd status");
     Status::unavailable(error.to_string())
 }
 
 /// Returns the error for an outcome that does not match its command, which indicates a bug.
-pub(crate) fn mismatch(outcome: &Outcome) -> Status {
-    tracing::error!(?outcome, "the outcome does not match the command");
+pub fn mismatch(outcome: &Outcome) -> Status {
+    tracing::error!(target: LOG, ?outcome, "the outcome does not match the command");
     Status::internal("cfgstore: the outcome does not match the command")
 }
 

@@ -8,13 +8,13 @@ use tonic::codegen::http::HeaderMap;
 use tonic::codegen::http::header::CONTENT_TYPE;
 
 /// Size of the prefix of each message: a compression flag and the length.
-pub(crate) const HEAD_BYTES: usize = 5;
+pub const HEAD_BYTES: usize = 5;
 
 /// The messages of one direction of a call.
-pub(crate) type Streaming<T> = BoxStream<'static, Result<T, Status>>;
+pub type Streaming<T> = BoxStream<'static, Result<T, Status>>;
 
 /// Returns the frame that ends a response with `status`, or `None` if the status cannot be encoded.
-pub(crate) fn trailers(status: &Status) -> Option<Frame<Bytes>> {
+pub fn trailers(status: &Status) -> Option<Frame<Bytes>> {
     let mut trailers = HeaderMap::new();
     status.add_header(&mut trailers).ok()?;
     Some(Frame::trailers(trailers))
@@ -22,7 +22,7 @@ pub(crate) fn trailers(status: &Status) -> Option<Frame<Bytes>> {
 
 /// Tracks the position in a body that arrives in arbitrary chunks.
 #[derive(Debug, Default)]
-pub(crate) struct Messages {
+pub struct Messages {
     head: [u8; HEAD_BYTES],
     /// Bytes seen of the current message, including its prefix.
     passed: usize,
@@ -64,7 +64,7 @@ impl Messages {
 }
 
 /// Returns whether a request or a response has gRPC's content type.
-pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
+pub fn is_grpc(headers: &HeaderMap) -> bool {
     let content_type = headers.get(CONTENT_TYPE);
     content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }

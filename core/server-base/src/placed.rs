@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Interval between checks that the server's files are in place.
-pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+pub const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A path, and the file that it is expected to name. The caller must keep that file open, or a new one could get its
 /// inode number.
 #[derive(Clone, Debug)]
-pub(crate) struct TrackedFile {
+pub struct TrackedFile {
     path: PathBuf,
     /// The device and the inode of the file, or `None` if there was no file.
     id: Option<(u64, u64)>,
@@ -31,6 +31,7 @@ impl TrackedFile {
         TrackedFile { path, id }
     }
 
+    /// Returns where the file was placed.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -55,7 +56,7 @@ fn id_of(file: &Metadata) -> (u64, u64) {
 ///
 /// That takes two checks in a row. A file that reappeared in the middle of `rm -r` would make that command fail.
 #[derive(Debug, Default)]
-pub(crate) struct RecreateTimer {
+pub struct RecreateTimer {
     was_displaced: bool,
 }
 

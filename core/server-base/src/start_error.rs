@@ -11,7 +11,6 @@ use thiserror::Error;
 /// The reason why a server did not start. The attempt changed nothing, except that it may have created
 /// directories.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum StartError {
     /// A setting is out of range, contradicts another or is not supported.
     #[error("{setting}: {reason}")]
@@ -129,7 +128,7 @@ pub enum StartError {
 }
 
 /// Maximum path length in `sockaddr_un`, leaving space for the terminating zero that some clients require.
-pub(crate) const MAX_SOCKET_PATH_BYTES: usize = 107;
+pub const MAX_SOCKET_PATH_BYTES: usize = 107;
 
 /// Fails if `path` is too long for a unix socket address.
 pub(crate) fn check_socket_path(path: PathBuf) -> Result<(), StartError> {
@@ -180,7 +179,7 @@ impl StartError {
     }
 
     /// Classifies an I/O error by the remedy that the operator needs.
-    pub(crate) fn io(action: &'static str, path: &Path, source: io::Error) -> StartError {
+    pub fn io(action: &'static str, path: &Path, source: io::Error) -> StartError {
         let path = path.to_path_buf();
         match source.kind() {
             io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {

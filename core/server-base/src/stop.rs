@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 /// Notifies waiting tasks that the server is stopping.
 #[derive(Debug, Default)]
-pub(crate) struct Stop {
+pub struct Stop {
     stopped: watch::Sender<bool>,
     abandoned: OnceLock<String>,
 }
@@ -25,7 +25,7 @@ impl Stop {
     }
 
     /// Returns the reason given to [`Stop::abandon`], if that was called.
-    pub fn abandon_reason(&self) -> Option<&str> {
+    pub(crate) fn abandon_reason(&self) -> Option<&str> {
         self.abandoned.get().map(String::as_str)
     }
 

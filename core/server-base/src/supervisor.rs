@@ -46,8 +46,10 @@ pub struct BackupState {
 /// from one of the program's servers to the next, so that no client starts a server of its own in between.
 #[derive(Clone, Debug)]
 pub struct Supervisor {
-    pub(crate) calls: mpsc::Sender<LocalCall>,
-    pub(crate) audit: Arc<AuditLog>,
+    /// Passes local calls to the program.
+    pub calls: mpsc::Sender<LocalCall>,
+    /// Records those calls.
+    pub audit: Arc<AuditLog>,
     /// The state of the backups, which the program sets and the server reports.
     pub backups: watch::Sender<BackupState>,
     /// The cause and the remedy of a problem with the web console of `cfgctl ui enable`, or `None` if it has none.
@@ -82,10 +84,7 @@ impl Supervisor {
 }
 
 /// Creates and locks the data directory. A supervisor keeps the lock, and gives the same one to each of its servers.
-pub(crate) fn lock(
-    supervisor: Option<&Supervisor>,
-    paths: &HostPaths,
-) -> Result<Arc<DataDirLock>, StartError> {
+pub fn lock(supervisor: Option<&Supervisor>, paths: &HostPaths) -> Result<Arc<DataDirLock>, StartError> {
     // Without a supervisor, the cell is a new one, so only the caller keeps the lock.
     let kept = supervisor
         .map(|supervisor| supervisor.lock.clone())

@@ -13,14 +13,14 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 /// Registers a descriptor with the current tokio runtime.
-pub(crate) fn registered(fd: Arc<OwnedFd>, interest: Interest) -> io::Result<AsyncFd<Arc<OwnedFd>>> {
+pub fn registered(fd: Arc<OwnedFd>, interest: Interest) -> io::Result<AsyncFd<Arc<OwnedFd>>> {
     // SAFETY: the descriptor in the `Arc` cannot be replaced or closed, and the `AsyncFd` keeps the `Arc`
     // while it is registered.
     Ok(unsafe { AsyncFd::register_with_interest(fd, interest) }?)
 }
 
 /// Makes standard error refer to `file`.
-pub(crate) fn redirect_stderr(file: &File) -> io::Result<()> {
+pub fn redirect_stderr(file: &File) -> io::Result<()> {
     // SAFETY: `file` is open, and the call replaces standard error atomically, so that stays open too.
     match unsafe { libc::dup2(file.as_raw_fd(), libc::STDERR_FILENO) } {
         -1 => Err(io::Error::last_os_error()),
@@ -30,7 +30,7 @@ pub(crate) fn redirect_stderr(file: &File) -> io::Result<()> {
 
 /// Returns the path to which a listening or accepted unix socket is bound, or `None` for any other
 /// descriptor.
-pub(crate) fn bound_path(socket: RawFd) -> Option<PathBuf> {
+pub fn bound_path(socket: RawFd) -> Option<PathBuf> {
     // SAFETY: all zeroes is a valid `sockaddr_un`.
     let mut address: libc::sockaddr_un = unsafe { std::mem::zeroed() };
     let mut length = size_of::<libc::sockaddr_un>() as libc::socklen_t;
@@ -49,7 +49,7 @@ pub(crate) fn bound_path(socket: RawFd) -> Option<PathBuf> {
 }
 
 /// Returns the supplementary groups that the peer of a unix socket had when it connected.
-pub(crate) fn peer_groups(socket: BorrowedFd<'_>) -> io::Result<Vec<u32>> {
+pub fn peer_groups(socket: BorrowedFd<'_>) -> io::Result<Vec<u32>> {
     let mut groups = vec![0_u32; 32];
     loop {
         let mut bytes = size_of_val(&groups[..]) as libc::socklen_t;
@@ -75,7 +75,7 @@ pub(crate) fn peer_groups(socket: BorrowedFd<'_>) -> io::Result<Vec<u32>> {
 }
 
 /// Returns the soft limit on open files.
-pub(crate) fn max_open_files() -> u64 {
+pub fn max_open_files() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
@@ -86,7 +86,7 @@ pub(crate) fn page_bytes() -> u64 {
 }
 
 /// Returns the free pages of the heap to the system. By itself, glibc returns only those at the end of a heap.
-pub(crate) fn release_free_memory() {
+pub fn release_free_memory() {
     #[cfg(target_env = "gnu")]
     // SAFETY: malloc_trim takes no pointers and is thread-safe.
     unsafe {

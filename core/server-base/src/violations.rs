@@ -20,7 +20,7 @@ const MAX_VIOLATIONS_IN_MESSAGE: usize = 3;
 
 /// Converts the violations of one key to their protobuf form. Each [`Refusal`] is from one schema. All violations are
 /// counted, but only the first ones are listed.
-pub(crate) fn violations_to_wire(key: &[u8], refusals: Vec<Refusal>) -> pb::Violations {
+pub fn violations_to_wire(key: &[u8], refusals: Vec<Refusal>) -> pb::Violations {
     let mut all = pb::Violations::default();
     for Refusal { pattern, violations } in refusals {
         all.count += violations.count;
@@ -38,7 +38,7 @@ pub(crate) fn violations_to_wire(key: &[u8], refusals: Vec<Refusal>) -> pb::Viol
 }
 
 /// Encodes as many violations as fit in [`MAX_REPORT_BYTES`].
-pub(crate) fn encode_report(mut violations: pb::Violations) -> Bytes {
+pub fn encode_report(mut violations: pb::Violations) -> Bytes {
     // 16 bytes are reserved for the field `count`, and 4 for the protobuf tag and length of each violation.
     let mut size = 16;
     let fitting = violations.violations.iter().take_while(|violation| {
@@ -51,12 +51,12 @@ pub(crate) fn encode_report(mut violations: pb::Violations) -> Bytes {
 }
 
 /// Returns the error status for schema violations.
-pub(crate) fn violation_status(violations: pb::Violations) -> Status {
+pub fn violation_status(violations: pb::Violations) -> Status {
     status_from_report(encode_report(violations))
 }
 
 /// Returns the error status for an encoded report of violations.
-pub(crate) fn status_from_report(report: Bytes) -> Status {
+pub fn status_from_report(report: Bytes) -> Status {
     let violations = pb::Violations::decode(report.clone()).unwrap_or_default();
     let mut status = Status::new(Code::FailedPrecondition, summarize(&violations));
     let details = MetadataValue::from_bytes(&report);

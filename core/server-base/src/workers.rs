@@ -27,12 +27,13 @@ pub struct Workers {
 pub struct Cancellation(Weak<()>);
 
 impl Cancellation {
-    /// Returns a token that is already cancelled.
-    #[cfg(test)]
+    /// Returns a token that is already cancelled, for the tests of long work.
     pub fn cancelled() -> Cancellation {
         Cancellation(Weak::new())
     }
 
+    /// Returns whether nobody waits for the result any more.
+    #[inline]
     pub fn is_cancelled(&self) -> bool {
         self.0.strong_count() == 0
     }

@@ -14,8 +14,17 @@ mod wording;
 
 use std::sync::Arc;
 
+use cfgstore_host::host::handover::Handover;
+use cfgstore_host::net::budget::MemoryBudget;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_replica::{Bootstrap, Member};
+use cfgstore_server_base::audit::AuditLog;
+use cfgstore_server_base::certificates::Certificates;
+use cfgstore_server_base::errors::{self, ClosedReason};
+use cfgstore_server_base::metrics::Metrics;
+use cfgstore_server_base::stop::Stop;
+use cfgstore_server_base::trace::{SpanKind, Tracer};
+use cfgstore_server_base::workers::Workers;
 use cfgstore_store::{
     Access, Alarm, AlarmChange, AlarmKind, AuthError, Caller, CheckLimits, Command, Outcome, State,
 };
@@ -24,22 +33,13 @@ use futures_util::FutureExt;
 use tokio::sync::{Mutex, Semaphore};
 use tonic::Status;
 
-use crate::audit::AuditLog;
 use crate::auth::{self, Authenticator};
-use crate::certificates::Certificates;
 use crate::config::Config;
-use crate::errors::{self, ClosedReason};
-use crate::host::handover::Handover;
-use crate::metrics::Metrics;
-use crate::net::budget::MemoryBudget;
 use crate::secrets::Secrets;
-use crate::stop::Stop;
 use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::tasks::compactor;
 use crate::tasks::leader_loss::LeaderLoss;
-use crate::trace::{SpanKind, Tracer};
 use crate::watch::Hub;
-use crate::workers::Workers;
 use validation::Validator;
 
 /// Maximum number of attempts when concurrent changes invalidate the validation of a command.

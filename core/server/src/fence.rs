@@ -3,10 +3,11 @@
 use cfgstore_client::{KEY_GONE, MAX_FENCE_BYTES, MAX_FENCING_LOCKS, RESTORED, cause, lock_lost_message};
 use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1::FencingLock;
+use cfgstore_server_base::errors;
 use cfgstore_store::{Caller, Compare, CompareTarget, KeyRange, State};
 use tonic::{Code, Status};
 
-use crate::{auth, errors};
+use crate::auth;
 
 /// Refuses a fence that is beyond the limits. Those of a transaction do not apply to it.
 pub(crate) fn check_size(fence: &[FencingLock]) -> Result<(), Status> {

@@ -4,14 +4,14 @@ use std::collections::HashSet;
 use std::sync::atomic::Ordering::Relaxed;
 
 use cfgstore_gateway::response::text;
+use cfgstore_host::http::health::health_response;
+use cfgstore_host::probe::Probe;
+use cfgstore_server_base::metrics::health::{HealthCheck, HealthEndpoint};
 use cfgstore_store::AlarmKind;
 use tonic::body::Body;
 use tonic::codegen::http::{Response, StatusCode};
 
 use crate::context::Context;
-use crate::http::health::health_response;
-use crate::metrics::health::{HealthCheck, HealthEndpoint};
-use crate::probe::Probe;
 
 const LOG: &str = "cfgstore_server::http::health";
 

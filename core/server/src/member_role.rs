@@ -4,23 +4,23 @@ use std::any::Any;
 use std::sync::Arc;
 
 use cfgstore_gateway::metadata_of;
+use cfgstore_host::grpc::Channel;
+use cfgstore_host::http::gateway::{LOGIN_PATHS, has_credentials};
+use cfgstore_host::listeners::Host;
+use cfgstore_host::net::caller::Peer;
+use cfgstore_host::probe::Probe;
+use cfgstore_host::role::MemberRole;
 use cfgstore_replica::Member;
+use cfgstore_server_base::config::HostConfig;
+use cfgstore_server_base::metrics::Metrics;
+use cfgstore_server_base::stop::Stop;
+use cfgstore_server_base::workers::Workers;
 use futures_util::future::BoxFuture;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::{Response, request};
 
-use crate::config::HostConfig;
 use crate::context::Context;
-use crate::grpc::Channel;
-use crate::http::gateway::{LOGIN_PATHS, has_credentials};
-use crate::listeners::Host;
-use crate::metrics::Metrics;
-use crate::net::caller::Peer;
-use crate::probe::Probe;
-use crate::role::MemberRole;
-use crate::stop::Stop;
-use crate::workers::Workers;
 use crate::{admission, health, rpc};
 
 impl MemberRole for Context {

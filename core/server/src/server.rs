@@ -3,31 +3,32 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
+use cfgstore_host::discovery::HostServices;
+use cfgstore_host::grpc;
+use cfgstore_host::host::guard;
+use cfgstore_host::host::mirror::{Mirror, MirrorThread};
+use cfgstore_host::host::rules::Rules;
+use cfgstore_host::listeners::{Endpoint, Host, Listener, Listeners, Serving, Urls};
+use cfgstore_host::net::budget::MemoryBudget;
+use cfgstore_host::role::Role;
 use cfgstore_replica::{CompactionHook, Member};
+use cfgstore_server_base::certificates::Certificates;
+use cfgstore_server_base::data_dir::{self, DataDirLock};
+use cfgstore_server_base::metrics::{Pushing, Registry};
+use cfgstore_server_base::placed::TrackedFile;
+use cfgstore_server_base::start_error::StartError;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
-use crate::certificates::Certificates;
 use crate::config::Config;
 use crate::context::Context;
-use crate::data_dir::{self, DataDirLock};
-use crate::discovery::HostServices;
 use crate::features::{self, Features};
-use crate::host::guard;
-use crate::host::mirror::{Mirror, MirrorThread};
-use crate::host::rules::Rules;
-use crate::listeners::{Endpoint, Host, Listener, Listeners, Serving, Urls};
-use crate::metrics::{Pushing, Registry};
-use crate::net::budget::MemoryBudget;
-use crate::placed::TrackedFile;
-use crate::role::Role;
 use crate::service::Gate;
-use crate::start_error::StartError;
 use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::tasks::disk_alarm::DiskAlarm;
 use crate::tasks::{Tasks, compactor, free_memory, leader_loss};
 use crate::watch::{self, Hub};
-use crate::{grpc, zookeeper};
+use crate::zookeeper;
 
 /// A running server: one member, its services and the host's mirror.
 ///
@@ -96,7 +97,7 @@ impl Server {
                 "belongs to a host of a cluster, which only cfgstored can run",
             ));
         }
-        let lock = crate::supervisor::lock(config.supervisor.as_ref(), &config.paths())?;
+        let lock = cfgstore_server_base::supervisor::lock(config.supervisor.as_ref(), &config.paths())?;
         let rules = Rules::load(&config)?;
         let listeners = Listeners::bind(&mut config, &rules, listeners).await?;
         for warning in config.transport_warnings() {

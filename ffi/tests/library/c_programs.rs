@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use cfgstore_server::{Config, ListenAddress, ServerThread};
+use cfgstore_server::{Config, ServerThread};
+use cfgstore_server_base::config::ListenAddress;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-const OURS: &str = "client common discovery documents environment etcd-snapshot flags gateway http join link-values \
-                    links local mirror notify os paths promotion proto releases replica schema seal server-core store tls \
-                    vocabulary write-warnings";
+const OURS: &str = "client common discovery documents environment etcd-snapshot flags gateway host http join \
+                    link-values links local mirror notify os paths promotion proto releases replica schema seal \
+                    server-base server-core store tls vocabulary write-warnings";
 const OF_THE_PROGRAMS: &str = "clap hickory-proto mimalloc openidconnect signal-hook tracing-subscriber";
 
 #[test]

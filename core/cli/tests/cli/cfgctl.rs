@@ -375,9 +375,17 @@ fn familiar_commands_work() {
 #[test]
 fn every_command_that_a_message_advises_is_accepted() {
     let core = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let text = ["cli/src", "site/src", "client/src", "daemon/src", "server/src"]
-        .map(|dir| sources(&core.join(dir)))
-        .concat();
+    let text = [
+        "cli/src",
+        "site/src",
+        "client/src",
+        "daemon/src",
+        "server-base/src",
+        "host/src",
+        "server/src",
+    ]
+    .map(|dir| sources(&core.join(dir)))
+    .concat();
     let code = text.lines().map(str::trim).filter(|line| !line.starts_with("//"));
     let code = Vec::from_iter(code.map(|line| line.trim_end_matches('\\'))).join(" ");
     let advised = code

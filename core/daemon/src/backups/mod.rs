@@ -21,7 +21,9 @@ use cfgstore_backup::{
 use cfgstore_common::IgnorePoison;
 use cfgstore_join::{HOST_USER_PREFIX, now};
 use cfgstore_os::data_dir::{LOST_BACKUP_HOOK, STARTED_EMPTY, set_marker_file};
-use cfgstore_server::{BackupState, Collector, Context, Samples, catalog};
+use cfgstore_server::Context;
+use cfgstore_server_base::metrics::{Collector, Samples, catalog};
+use cfgstore_server_base::supervisor::BackupState;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cfgstore_client::{Credentials, Secret, TlsOptions};
 use cfgstore_common::duration;
-use cfgstore_server::StartError;
+use cfgstore_server_base::start_error::StartError;
 use clap::Args;
 
 #[derive(Debug, Default, PartialEq, Args)]

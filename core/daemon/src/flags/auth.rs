@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use cfgstore_client::seal::master::MasterKeys;
 use cfgstore_common::duration;
-use cfgstore_server::{AuthSettings, StartError, TokenKind};
+use cfgstore_server::{AuthSettings, TokenKind};
+use cfgstore_server_base::start_error::StartError;
 use clap::Args;
 
 #[derive(Debug, Args)]

@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use cfgstore_client::{Address, Credentials, Options, Secret, TlsOptions};
 use cfgstore_common::duration;
 use cfgstore_replica::Discovery;
-use cfgstore_server::{StartError, cluster_discovery};
+use cfgstore_server::cluster_discovery;
+use cfgstore_server_base::start_error::StartError;
 use clap::Args;
 
 use super::values::{Switch, given};

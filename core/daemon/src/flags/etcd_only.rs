@@ -3,7 +3,7 @@
 //! Flags that only tune etcd's internals are accepted with a warning. Flags that request a missing feature
 //! are rejected, because the operator would rely on it.
 
-use cfgstore_server::StartError;
+use cfgstore_server_base::start_error::StartError;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
 /// Flags that tune something that cfgstored lacks or manages automatically.

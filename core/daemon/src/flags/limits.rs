@@ -1,7 +1,8 @@
 //! The flags that limit what one client address can occupy.
 
 use cfgstore_common::duration;
-use cfgstore_server::{Config, StartError};
+use cfgstore_server::Config;
+use cfgstore_server_base::start_error::StartError;
 use clap::Args;
 
 #[derive(Debug, Args)]

@@ -1,6 +1,6 @@
 //! The flags for the log level, format and output.
 
-use cfgstore_server::StartError;
+use cfgstore_server_base::start_error::StartError;
 use clap::Args;
 
 #[derive(Debug, Args)]

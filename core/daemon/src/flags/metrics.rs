@@ -1,7 +1,8 @@
 //! The flags for optional metrics and for pushing metrics.
 
 use cfgstore_common::duration;
-use cfgstore_server::{MetricsConfig, StartError};
+use cfgstore_server_base::metrics::MetricsConfig;
+use cfgstore_server_base::start_error::StartError;
 use clap::Args;
 
 #[derive(Debug, Args)]

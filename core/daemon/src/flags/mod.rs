@@ -30,10 +30,11 @@ use std::path::{Path, PathBuf};
 pub(crate) use backups::BackupFlags;
 use cfgstore_client::{Address, Options, TlsOptions, host};
 use cfgstore_common::duration;
-use cfgstore_server::{
-    AgentConfig, AutoCompaction, Config, HostConfig, ListenAddress, Listener, MirrorUse, StartError,
-    TokenKind,
-};
+use cfgstore_host::agent::AgentConfig;
+use cfgstore_host::listeners::Listener;
+use cfgstore_server::{AutoCompaction, Config, MirrorUse, TokenKind};
+use cfgstore_server_base::config::{HostConfig, ListenAddress};
+use cfgstore_server_base::start_error::StartError;
 use clap::Parser;
 pub use logs::Logging;
 use values::{Switch, listed};
@@ -469,7 +470,7 @@ impl Flags {
         let is_etcd = cluster.is_some() || !config.listen.is_empty();
         if is_etcd && default_dir {
             // With the same flags, etcd would keep its data in this directory.
-            cfgstore_server::check_content(Path::new(&format!("{}.etcd", config.name)))?;
+            cfgstore_server_base::data_dir::check_content(Path::new(&format!("{}.etcd", config.name)))?;
         }
         if let Some(cluster) = cluster {
             if config.listen.is_empty() {

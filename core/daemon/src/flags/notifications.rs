@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use cfgstore_common::duration;
 use cfgstore_notify::AllowedTargets;
-use cfgstore_server::{Config, DEFAULT_SECRETS_DIR, StartError};
+use cfgstore_server::{Config, DEFAULT_SECRETS_DIR};
+use cfgstore_server_base::start_error::StartError;
 use clap::Args;
 
 use super::values::Switch;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use cfgstore_client::Secret;
 use cfgstore_oidc::{Provider, Settings, parse_secure_url};
-use cfgstore_server::StartError;
+use cfgstore_server_base::start_error::StartError;
 use cfgstore_tls::{ClientSettings, Connector};
 use clap::Args;
 

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use cfgstore_server::{OtlpCollector as Collector, OtlpConfig, OtlpProtocol as Protocol, StartError};
+use cfgstore_server_base::otlp::{Collector, OtlpConfig, Protocol};
+use cfgstore_server_base::start_error::StartError;
 use cfgstore_tls::{ClientSettings, Connector};
 use clap::Args;
 use hyper::header::{HeaderName, HeaderValue};
@@ -148,7 +149,7 @@ impl OtlpFlags {
                 value.filter(|value| !value.is_empty())?.to_owned(),
             ))
         };
-        let host = cfgstore_server::host_name();
+        let host = cfgstore_host::host::report::host_name();
         let instance = format!("{host}:{}", data_dir.display());
         let mut resource = BTreeMap::new();
         resource.extend(attribute("host.name", Some(&host)));

@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use cfgstore_replica::{Bootstrap, InitialMember, initial_cluster};
-use cfgstore_server::{ListenAddress, StartError};
+use cfgstore_server_base::config::ListenAddress;
+use cfgstore_server_base::start_error::StartError;
 
 use super::Flags;
 

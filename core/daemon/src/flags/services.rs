@@ -7,7 +7,9 @@ use cfgstore_client::services::{check_name, is_address};
 use cfgstore_client::{Address, Options};
 use cfgstore_common::duration;
 use cfgstore_discovery::{Settings, parse_network};
-use cfgstore_server::{Listener, ServicesConfig, StartError};
+use cfgstore_host::listeners::Listener;
+use cfgstore_server_base::config::ServicesConfig;
+use cfgstore_server_base::start_error::StartError;
 use clap::Args;
 
 use super::addresses;

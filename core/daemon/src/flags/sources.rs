@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use cfgstore_client::Secret;
 use cfgstore_client::autostart::STARTED_BY_CLIENT;
 use cfgstore_documents::{Value, parse_yaml_as_text};
-use cfgstore_server::ETCD_API_VERSION;
+use cfgstore_server_base::config::ETCD_API_VERSION;
 use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches};
 

@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use cfgstore_server::{ListenAddress, StartError, TlsConfig};
+use cfgstore_server_base::config::{ListenAddress, TlsConfig};
+use cfgstore_server_base::start_error::StartError;
 use cfgstore_tls::{AllowedNames, KeyFiles, Protocol, ServerSettings, SettingsError, Version};
 use clap::Args;
 

@@ -1,7 +1,8 @@
 //! The flags for ZooKeeper's clients.
 
 use cfgstore_common::duration;
-use cfgstore_server::{StartError, ZooKeeperConfig};
+use cfgstore_server_base::config::ZooKeeperConfig;
+use cfgstore_server_base::start_error::StartError;
 use cfgstore_store::Secret;
 use clap::Args;
 

@@ -16,7 +16,7 @@ use std::time::Duration;
 use cfgstore_client::{
     Address, Change, Client, ErrorKind, Options, Range, StoreRevision, Watch, WatchOptions,
 };
-use cfgstore_server::Registry;
+use cfgstore_server_base::metrics::Registry;
 use futures_util::FutureExt;
 use tokio::task::JoinHandle;
 

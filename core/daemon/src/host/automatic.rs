@@ -12,11 +12,12 @@ use cfgstore_client::container::EXPORTED_FROM_VARIABLE;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::join_token::{self, VARIABLE as TOKEN_VARIABLE};
 use cfgstore_client::{Error, ErrorCode, ErrorKind, Result, Secret};
+use cfgstore_host::agent::Agent;
+use cfgstore_host::host::mirror_writer::remove_mirrors;
 use cfgstore_join::{IdentityFolder, Kind, Node, Token, enroll, is_past_half_lifetime, local};
 use cfgstore_mirror::Snapshot;
 use cfgstore_os::data_dir;
 use cfgstore_replica::{Member, MemberConfig};
-use cfgstore_server::{Agent, remove_mirrors};
 use tokio::time::{Instant, sleep};
 
 use super::join::{self, describe_store_content};

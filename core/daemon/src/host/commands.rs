@@ -8,9 +8,11 @@
 use std::time::Duration;
 
 use cfgstore_client::Result;
+use cfgstore_host::host::report::host_name;
 use cfgstore_join::{IdentityFolder, Keychain, enroll, local};
 use cfgstore_os::data_dir::{self, ReplaceScope, StagingPurpose};
-use cfgstore_server::{Context, LocalCall, host_name, status_from_error};
+use cfgstore_server::{Context, status_from_error};
+use cfgstore_server_base::supervisor::LocalCall;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;

@@ -118,7 +118,7 @@ async fn bind(address: SocketAddr) -> Result<TcpListener> {
 }
 
 /// Returns the running member's handles, or fails unless people can log in there.
-fn require_member_with_auth(running: &RunningServer) -> Result<(&cfgstore_server::Host, &Context)> {
+fn require_member_with_auth(running: &RunningServer) -> Result<(&cfgstore_host::listeners::Host, &Context)> {
     let RunningServer::Member(server) = running else {
         return Err(ConsoleError::NotMember.into());
     };
@@ -280,7 +280,7 @@ impl ConsoleState {
 
     async fn reopen(
         &mut self,
-        member: &cfgstore_server::Host,
+        member: &cfgstore_host::listeners::Host,
         folder: &Path,
         wanted: OpenConsole,
         sso: Option<SingleSignOn>,

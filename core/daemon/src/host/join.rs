@@ -17,11 +17,12 @@ use std::sync::Arc;
 use cfgstore_client::{ErrorKind, Result};
 use cfgstore_common::join_abbreviated;
 use cfgstore_common::namespace::{CHANGE_PREFIX, QUEUE_JOBS_INFIX, is_reserved};
+use cfgstore_host::host::report::{host_name, needs_of_programs};
 use cfgstore_join::enroll::{self, DiscoveredCluster};
 use cfgstore_join::local::{JoinClusterRequest, RoleChangeResponse, disable_console};
 use cfgstore_join::{Address, IdentityFolder, Kind, Node, Token, check_name, dial, pb};
 use cfgstore_os::data_dir::{self, ReplaceScope, StagingPurpose};
-use cfgstore_server::{Context, host_name, needs_of_programs};
+use cfgstore_server::Context;
 use cfgstore_store::{Range, Record, State};
 
 use super::automatic::environment_token_id;

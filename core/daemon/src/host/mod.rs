@@ -27,7 +27,7 @@ use cfgstore_client::host::HostPaths;
 use cfgstore_join::{IdentityFolder, Kind, Node};
 use cfgstore_os::data_dir::{self, ReplaceScope, StagingPurpose};
 use cfgstore_process::{Termination, TerminationSignals};
-use cfgstore_server::{LocalCall, Supervisor};
+use cfgstore_server_base::supervisor::{LocalCall, Supervisor};
 use cfgstore_tls::PrivateKey;
 use tokio::sync::mpsc;
 

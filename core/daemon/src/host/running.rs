@@ -8,8 +8,10 @@ use std::sync::Arc;
 
 use cfgstore_client::RequireEndpoints;
 use cfgstore_client::autostart::PRIVATE_BY_DEFAULT;
+use cfgstore_host::agent::Agent;
 use cfgstore_os::data_dir;
-use cfgstore_server::{Agent, Context, Registry, Server};
+use cfgstore_server::{Context, Server};
+use cfgstore_server_base::metrics::Registry;
 
 use super::LOG;
 

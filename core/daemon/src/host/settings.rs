@@ -4,10 +4,14 @@
 //! A host that has joined a cluster with a token has a [`Node`] in its data directory, which is its own record of its
 //! identity there. That decides its role, its addresses and its certificates. Without one, the flags alone decide.
 
+use cfgstore_host::agent::{Agent, AgentConfig};
+use cfgstore_host::listeners::Listener;
 use cfgstore_join::{Address, IdentityFolder, Kind, MEMBER_HOST, Node};
 use cfgstore_os::data_dir::{IDENTITY, LAST_COPY, LEFT, NETWORKED};
 use cfgstore_replica::{Bootstrap, InitialMember};
-use cfgstore_server::{Agent, AgentConfig, Config, ListenAddress, Listener, Server, StartError};
+use cfgstore_server::{Config, Server};
+use cfgstore_server_base::config::ListenAddress;
+use cfgstore_server_base::start_error::StartError;
 use cfgstore_tls::AllowedNames;
 
 use super::{Host, RunningServer};

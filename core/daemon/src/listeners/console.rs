@@ -7,9 +7,12 @@ use std::sync::Arc;
 
 use cfgstore_console::{Console, ConsoleBackend, Login, Page, Transport};
 use cfgstore_gateway::{Gateway, response};
-use cfgstore_server::{
-    Channel, Context, Host, HostConfig, ListenAddress, Listener, Port, Socket, StartError, Stream,
-};
+use cfgstore_host::grpc::Channel;
+use cfgstore_host::listeners::{Host, Listener, Socket, Stream};
+use cfgstore_host::net::port::Port;
+use cfgstore_server::Context;
+use cfgstore_server_base::config::{HostConfig, ListenAddress};
+use cfgstore_server_base::start_error::StartError;
 use cfgstore_tls::{KeyFiles, ServerTls};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};

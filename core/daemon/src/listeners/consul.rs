@@ -4,7 +4,10 @@
 //! that crate.
 
 use cfgstore_consul::{Consul, Settings};
-use cfgstore_server::{Host, HostConfig, ListenAddress, Listener, Port, Socket, StartError};
+use cfgstore_host::listeners::{Host, Listener, Socket};
+use cfgstore_host::net::port::Port;
+use cfgstore_server_base::config::{HostConfig, ListenAddress};
+use cfgstore_server_base::start_error::StartError;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 

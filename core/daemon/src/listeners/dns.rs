@@ -6,7 +6,10 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 
 use cfgstore_dns::{Dns, Settings};
-use cfgstore_server::{Host, HostConfig, ListenAddress, Listener, Port, Socket, StartError};
+use cfgstore_host::listeners::{Host, Listener, Socket};
+use cfgstore_host::net::port::Port;
+use cfgstore_server_base::config::{HostConfig, ListenAddress};
+use cfgstore_server_base::start_error::StartError;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::net::UdpSocket;
 

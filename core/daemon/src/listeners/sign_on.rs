@@ -4,8 +4,9 @@
 //! that `--oidc-role` gives to their groups, and a session on this member.
 
 use cfgstore_console::read_json;
+use cfgstore_host::grpc::Channel;
 use cfgstore_oidc::{Callback, Error, Identity, Provider};
-use cfgstore_server::{Channel, Context, Person, SignOn};
+use cfgstore_server::{Context, Person, SignOn};
 use serde_json::{Value, json};
 use tonic::Status;
 use tonic::body::Body;

@@ -6,7 +6,8 @@ use cfgstore_proto::cfgstore::v1::{
     ApplyRequest, AtRequest, Change, ChangesRequest, ChangesResponse, Entry, ListRetentionRequest, Retention,
     RollbackRequest, SetRetentionRequest, change,
 };
-use cfgstore_server::{ListenAddress, Server};
+use cfgstore_server::Server;
+use cfgstore_server_base::config::ListenAddress;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Streaming};
 

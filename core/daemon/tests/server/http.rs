@@ -6,7 +6,7 @@ use hyper::{Method, Request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use cfgstore_server::ListenAddress;
+use cfgstore_server_base::config::ListenAddress;
 
 use crate::common::{TestServer, eventually, get, put, soon};
 use crate::http_client::{HttpClient, authority, raw};

@@ -3,7 +3,9 @@
 use std::os::unix::fs::PermissionsExt;
 
 use cfgstore_proto::etcdserverpb as pb;
-use cfgstore_server::{ListenAddress, Server, ServerThread, StartError};
+use cfgstore_server::{Server, ServerThread};
+use cfgstore_server_base::config::ListenAddress;
+use cfgstore_server_base::start_error::StartError;
 use pb::kv_client::KvClient;
 use tonic::Code;
 

@@ -1,10 +1,13 @@
 //! A protocol from outside the server, on a member and on an agent.
 
+use cfgstore_host::agent::{Agent, AgentConfig};
+use cfgstore_host::grpc::Channel;
+use cfgstore_host::listeners::{Host, Listener, Socket, Stream};
+use cfgstore_host::net::port::Port;
 use cfgstore_proto::etcdserverpb::kv_client::KvClient;
-use cfgstore_server::{
-    Agent, AgentConfig, Channel, Host, HostConfig, ListenAddress, Listener, Port, Server, Socket, StartError,
-    Stream,
-};
+use cfgstore_server::Server;
+use cfgstore_server_base::config::{HostConfig, ListenAddress};
+use cfgstore_server_base::start_error::StartError;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -4,9 +4,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use cfgstore_client::{Address, Client, KeyValue, MemberAddress, Options, PutOptions};
+use cfgstore_host::agent::{Agent, AgentConfig};
 use cfgstore_mirror::{Reader, Snapshot};
 use cfgstore_replica::MemberConfig;
-use cfgstore_server::{Agent, AgentConfig, Config, ListenAddress, ServerThread};
+use cfgstore_server::{Config, ServerThread};
+use cfgstore_server_base::config::ListenAddress;
 use cfgstore_store::Store;
 use cfgstore_test_support::Etcd;
 pub use cfgstore_test_support::Proxy;

@@ -10,7 +10,8 @@ use cfgstore_proto::cfgstore::v1::agent_client::AgentClient;
 use cfgstore_proto::etcdserverpb::PutRequest;
 use cfgstore_proto::etcdserverpb::kv_client::KvClient;
 use cfgstore_replica::{Bootstrap, InitialMember};
-use cfgstore_server::{Config, ListenAddress, MirrorUse, Server, ServerThread};
+use cfgstore_server::{Config, MirrorUse, Server, ServerThread};
+use cfgstore_server_base::config::ListenAddress;
 use cfgstore_test_support::free_port;
 use tonic::transport::Channel;
 

@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use cfgstore_client::{DeleteOptions, ErrorKind, LockOptions, PutOptions, Range, Txn, WatchOptions};
+use cfgstore_host::agent::Agent;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::lease_client::LeaseClient;
-use cfgstore_server::{Agent, Server, StartError};
+use cfgstore_server::Server;
+use cfgstore_server_base::start_error::StartError;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
 use crate::common::{ReleasedFiles, config_in, connect_socket, eventually, soon};

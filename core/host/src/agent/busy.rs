@@ -16,6 +16,8 @@ use cfgstore_client::Client;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
+const LOG: &str = "cfgstore_server::agent::busy";
+
 /// An agent is busy if it gets this many writes and locks within [`BUSY_WINDOW`].
 const BUSY_WRITE_COUNT: usize = 16;
 const BUSY_WINDOW: Duration = Duration::from_secs(1);
@@ -31,12 +33,12 @@ pub(super) async fn move_to_leader_when_busy(client: Client, writes: Arc<Notify>
         match client.move_to_leader().await {
             Ok(has_moved) => {
                 if has_moved {
-                    tracing::info!("this agent writes often, so it now uses the cluster's leader");
+                    tracing::info!(target: LOG, "this agent writes often, so it now uses the cluster's leader");
                 }
                 sleep(MOVE_INTERVAL).await;
             }
             Err(error) => {
-                tracing::debug!(%error, "the agent does not move to the leader");
+                tracing::debug!(target: LOG, %error, "the agent does not move to the leader");
                 sleep(RETRY_DELAY).await;
             }
         }

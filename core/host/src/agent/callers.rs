@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use cfgstore_client::upstream::{AUTHENTICATE, not_sent};
+use cfgstore_server_base::audit::{AuditLog, Event};
 use cfgstore_store::Caller;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tonic::Status;
 use tonic::codegen::http::{HeaderMap, HeaderValue};
 
 use super::rights::Standing;
-use crate::audit::{AuditLog, Event};
 use crate::grpc::credentials::{LOCAL_USER, ROLES};
 use crate::host::rules::{LocalAccess, NO_RULE};
 use crate::host::sync::Watcher;

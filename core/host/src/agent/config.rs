@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use cfgstore_client::{Address, Client, ClusterPin, Credentials, MemberAddress, Options, TlsOptions};
 use cfgstore_os::data_dir::{IDENTITY, WAL};
-
-use crate::config::{HostConfig, deref_to_host};
-use crate::start_error::StartError;
+use cfgstore_server_base::config::{HostConfig, deref_to_host};
+use cfgstore_server_base::start_error::StartError;
 
 /// Settings of a host's agent for one cluster. Start with [`AgentConfig::new`] and override fields as needed.
 #[derive(Clone, Debug)]
@@ -69,7 +68,8 @@ impl AgentConfig {
         }
     }
 
-    pub(super) fn validate(&self) -> Result<(), StartError> {
+    /// Fails with the flag whose value cannot be used.
+    pub fn validate(&self) -> Result<(), StartError> {
         if self.upstream.urls().is_empty() {
             return Err(StartError::config("--endpoints", "names no member"));
         }
@@ -112,7 +112,7 @@ impl AgentConfig {
     }
 
     /// Creates a client that accepts only members of the pinned cluster. Does not connect yet.
-    pub(super) fn client(&self, cluster: &ClusterPin) -> Result<Client, StartError> {
+    pub fn client(&self, cluster: &ClusterPin) -> Result<Client, StartError> {
         Client::pinned_to(self.options(), cluster.clone())
             .map_err(|error| StartError::config("--endpoints", error.message))
     }

@@ -11,6 +11,8 @@ use std::time::Duration;
 
 use cfgstore_client::{Client, Error, ErrorKind, Lock, LockOptions, Range};
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_server_base::errors;
+use cfgstore_server_base::stop::Stop;
 use futures_util::future::Either;
 use tokio::time::Instant;
 use tonic::codegen::http::HeaderMap;
@@ -19,7 +21,6 @@ use tonic::{Code, Status};
 use super::callers::{Admission, Callers, TOKEN_HEADERS};
 use super::remote_source::{Shared, SyncState};
 use super::rights::Standing;
-use crate::errors;
 use crate::grpc::Streaming;
 use crate::host::handover::Handover;
 use crate::host::hold::{self, Abandoned, Claim, HoldEnd, HoldResponses, HoldStream, Holder};
@@ -27,7 +28,6 @@ use crate::host::mirror::Mirror;
 use crate::host::retry::retry_until_stopped;
 use crate::host::rules::LocalAccess;
 use crate::net::caller::Peer;
-use crate::stop::Stop;
 
 pub(super) const STATUS: &str = "/cfgstore.v1.Agent/Status";
 pub(super) const HOLD: &str = "/cfgstore.v1.Agent/Hold";

@@ -19,6 +19,8 @@ use super::backlog::Backlog;
 use crate::host::applied_rights::MAX_KEY_WAIT;
 use crate::host::mirrors::Mirrors;
 
+const LOG: &str = "cfgstore_server::agent::keys";
+
 pub(super) struct GrantedKeys {
     path: PathBuf,
     /// The keys of each granted environment, and the store's revision up to which they are complete. That revision is 0
@@ -79,7 +81,7 @@ impl GrantedKeys {
             self.is_saved = false;
         }
         if let Err(error) = self.save() {
-            tracing::warn!(%error, "the encryption keys were not saved for a restart during an outage; it will be retried");
+            tracing::warn!(target: LOG, %error, "the encryption keys were not saved for a restart during an outage; it will be retried");
             // A revoked key must not remain in the old file.
             let has_lost_grant = former
                 .iter()

@@ -42,14 +42,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cfgstore_client::upstream::Forwarder;
+use cfgstore_server_base::certificates::Certificates;
+use cfgstore_server_base::data_dir::DataDirLock;
+use cfgstore_server_base::metrics::{Pushing, Registry};
+use cfgstore_server_base::start_error::StartError;
+use cfgstore_server_base::trace::{SpanKind, Tracer};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::task::JoinHandle;
 
 pub use config::AgentConfig;
 
-use crate::certificates::Certificates;
-use crate::data_dir::DataDirLock;
 use crate::discovery::HostServices;
 use crate::grpc;
 use crate::host::guard;
@@ -57,11 +60,8 @@ use crate::host::handover::Handover;
 use crate::host::mirror::MirrorThread;
 use crate::host::rules::Rules;
 use crate::listeners::{Endpoint, Listener, Listeners, Serving, Urls};
-use crate::metrics::{Pushing, Registry};
 use crate::net::budget::MemoryBudget;
 use crate::role::Role;
-use crate::start_error::StartError;
-use crate::trace::{SpanKind, Tracer};
 use callers::Callers;
 use give_up::GiveUp;
 use holds::Holds;
@@ -123,7 +123,7 @@ impl Agent {
 
     async fn open(config: AgentConfig, listeners: Vec<Box<dyn Listener>>) -> Result<Agent, StartError> {
         config.validate()?;
-        let lock = crate::supervisor::lock(config.supervisor.as_ref(), &config.paths())?;
+        let lock = cfgstore_server_base::supervisor::lock(config.supervisor.as_ref(), &config.paths())?;
         config.check_data_dir()?;
         let rules = Rules::load(&config)?;
         let mut listening = config.host.clone();

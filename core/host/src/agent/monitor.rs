@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
+use cfgstore_server_base::config::HostConfig;
+use cfgstore_server_base::metrics::{self, Calls, Collector, Page, Registry, Samples, catalog};
+use cfgstore_server_base::stop::Stop;
+
 use super::remote_source::{Shared, SyncState};
-use crate::config::HostConfig;
 use crate::host::mirror::Mirror;
 use crate::host::mirrors::Rights;
-use crate::metrics::{self, Calls, Collector, Page, Registry, Samples, catalog};
 use crate::role::AgentRole;
-use crate::stop::Stop;
 
 /// The state of the watch on the members.
 #[derive(Default)]

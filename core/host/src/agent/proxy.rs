@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use cfgstore_client::upstream::Forwarder;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
+use cfgstore_server_base::errors;
+use cfgstore_server_base::stop::Stop;
 use futures_util::FutureExt;
 use http_body_util::{BodyExt, Full, Limited};
 use prost::Message;
@@ -17,14 +19,12 @@ use tonic::codegen::http::{HeaderMap, Response, request};
 
 use super::callers::Callers;
 use super::remote_source::Shared;
-use crate::errors;
 use crate::host::mirror::Mirror;
 use crate::net::budget::MemoryBudget;
 use crate::net::caller::Peer;
 use crate::net::interruptible::Interruptible;
 use crate::net::request_body::Counted;
 use crate::rpc;
-use crate::stop::Stop;
 
 /// Maximum size of a forwarded request: the highest valid `--max-request-bytes` plus the gRPC overhead.
 const MAX_REQUEST_BYTES: usize = (256 << 20) + (512 << 10);

@@ -26,6 +26,7 @@ use cfgstore_client::{ChangeBatch, ChangeKind, Client, ClusterPin, Error, Watch}
 use cfgstore_mirror::{KeyRanges, Origin, Snapshot};
 use cfgstore_proto::cfgstore::v1::HostKeys;
 use cfgstore_proto::mvccpb::KeyValue;
+use cfgstore_server_base::start_error::StartError;
 use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, OptionFuture};
 use tokio::runtime::{Handle, Runtime};
@@ -51,7 +52,8 @@ use crate::host::rules::Rules;
 use crate::host::saved::RightsSource;
 use crate::host::shared::SharedHost;
 use crate::host::sync::{Watched, Watcher};
-use crate::start_error::StartError;
+
+const LOG: &str = "cfgstore_server::agent::remote_source";
 
 /// Bounds of the exponential backoff between loads.
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
@@ -319,7 +321,7 @@ impl Source for RemoteSource {
     type Event = Event;
 
     fn runtime() -> io::Result<Runtime> {
-        crate::runtime()
+        cfgstore_server_base::runtime::runtime()
     }
 
     async fn next_event(&mut self) -> Option<Event> {
@@ -539,7 +541,7 @@ impl RemoteSource {
         if rights != self.rights
             && let Err(error) = rights::save(&self.rights_path, &rights)
         {
-            tracing::warn!(%error, "the permissions were not saved, so rules grant nothing after a restart until a member responds");
+            tracing::warn!(target: LOG, %error, "the permissions were not saved, so rules grant nothing after a restart until a member responds");
         }
         if rights.readable != self.rights.readable {
             self.stored.last_copy.limit_to(&rights.readable);
@@ -637,7 +639,7 @@ impl RemoteSource {
             _ if self.is_paused => return,
             SyncState::Following => return,
             SyncState::Failed(_) | SyncState::Refused(_) => {
-                tracing::info!("the mirror follows the members again")
+                tracing::info!(target: LOG, "the mirror follows the members again")
             }
             SyncState::Starting => {}
         }
@@ -674,9 +676,11 @@ impl RemoteSource {
         self.offer_oldest_key(mirrors);
         match self.shared.sync_state.get() {
             SyncState::Failed(previous) if previous == reason => return,
-            SyncState::Failed(_) => tracing::debug!(%reason, "the mirror does not follow the members yet"),
+            SyncState::Failed(_) => {
+                tracing::debug!(target: LOG, %reason, "the mirror does not follow the members yet")
+            }
             _ => {
-                tracing::error!(%reason, "the mirror does not follow the members; readers keep the last copy")
+                tracing::error!(target: LOG, %reason, "the mirror does not follow the members; readers keep the last copy")
             }
         }
         self.shared.sync_state.set(SyncState::Failed(reason));

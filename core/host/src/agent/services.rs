@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cfgstore_server_base::certificates::Certificates;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::request::Parts;
@@ -9,7 +10,6 @@ use tonic::codegen::http::{HeaderMap, Response};
 
 use super::holds::{HOLD, Holds, STATUS};
 use super::proxy::Proxy;
-use crate::certificates::Certificates;
 use crate::grpc::request::{Reader, decode_each};
 use crate::grpc::response::{self, ResponseBody, encode, encode_each};
 use crate::grpc::{Backend, Responding};

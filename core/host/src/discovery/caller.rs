@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cfgstore_discovery::{AllowedKeys, Caller};
+use cfgstore_server_base::framing::HEAD_BYTES;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Full};
@@ -21,7 +22,6 @@ use tonic::{Code, Status};
 
 use super::HostServices;
 use super::permissions::{CallerHash, PermittedKeys};
-use crate::framing::HEAD_BYTES;
 use crate::grpc::credentials::{ROLES, TOKEN, token};
 use crate::host::rules::LocalAccess;
 use crate::net::caller::Peer;

@@ -25,11 +25,12 @@ use crate::net::budget::MemoryBudget;
 use crate::net::caller::Peer;
 use crate::rpc::{RPCS, Rpc};
 
-pub(crate) const PREFIX: &str = "/cfgstore.v1.Services/";
+/// The start of the path of each method of service discovery.
+pub const PREFIX: &str = "/cfgstore.v1.Services/";
 const MAX_MESSAGE_BYTES: usize = 64 << 10;
 
 /// Returns the error for a call that did not arrive at the host's socket.
-pub(crate) fn not_local_error() -> Status {
+pub fn not_local_error() -> Status {
     Status::failed_precondition(
         "cfgstore: services belong to a host, so this call needs the unix socket of that host's cfgstored; run an agent there",
     )

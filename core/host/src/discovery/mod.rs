@@ -21,25 +21,27 @@ use cfgstore_client::services::Health;
 use cfgstore_client::{Address, Client, Options};
 use cfgstore_discovery::{Discovery, PortAuthenticator, ServerHandles};
 use cfgstore_mirror::Reader;
+use cfgstore_server_base::config::HostConfig;
+use cfgstore_server_base::metrics::{Collector, Samples, catalog};
+use cfgstore_server_base::start_error::StartError;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tonic::Status;
 
 use authenticator::{Authenticator, LoginCache, RoleKeysCache};
-pub(crate) use calls::{PREFIX as CALLS, not_local_error};
+pub use calls::PREFIX as CALLS;
+pub use calls::not_local_error;
 use permissions::PermissionCache;
 
-use crate::config::HostConfig;
 use crate::grpc;
 use crate::host::mirror::Mirror;
 use crate::host::report::host_name;
-use crate::metrics::{Collector, Samples, catalog};
 use crate::net::caller::Peer;
 use crate::role::Role;
-use crate::start_error::StartError;
 
 /// This host's service discovery, with the state for checking the rights of its clients.
-pub(crate) struct HostServices {
+pub struct HostServices {
+    /// Finds the instances of services.
     pub discovery: Arc<Discovery>,
     /// The member or the agent that this process runs.
     role: Role,
@@ -121,7 +123,7 @@ impl HostServices {
 
     /// Returns an authenticator for one DNS or Consul connection, or for the DNS port as a whole. `protocol` is `dns`
     /// or `consul`.
-    pub fn new_authenticator(
+    pub(crate) fn new_authenticator(
         self: &Arc<Self>,
         peer: Arc<Peer>,
         protocol: &str,

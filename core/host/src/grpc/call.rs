@@ -2,11 +2,11 @@
 
 use std::sync::{Arc, OnceLock};
 
+use cfgstore_server_base::audit::{AuditLog, Event};
+use cfgstore_server_base::errors;
 use cfgstore_store::{Caller, KeyRange};
 use tonic::{Code, Status};
 
-use crate::audit::{AuditLog, Event};
-use crate::errors;
 use crate::rpc::{Needs, Rpc};
 
 /// Number of bytes of a key that the audit log shows.
@@ -16,8 +16,10 @@ const SHOWN_RANGES: usize = 4;
 
 /// One call and its caller.
 #[derive(Debug)]
-pub(crate) struct Call {
+pub struct Call {
+    /// The method and its properties.
     pub rpc: &'static Rpc,
+    /// The user and the roles with which the call is made.
     pub caller: Caller,
     /// The reason why the gate refuses the call. Only the Watch service receives such a call.
     pub refusal: Option<Status>,
@@ -30,6 +32,8 @@ pub(crate) struct Call {
 }
 
 impl Call {
+    /// Creates the record of an admitted or a refused call.
+    #[inline]
     pub fn new(rpc: &'static Rpc, caller: Caller, refusal: Option<Status>) -> Arc<Call> {
         Arc::new(Call {
             rpc,
@@ -49,6 +53,7 @@ impl Call {
     }
 
     /// Records the result in the audit log if it is a refusal or the call is administrative.
+    #[inline]
     pub fn audit(&self, log: &AuditLog, error: Option<&Status>) {
         let object = self.object.get();
         // A flood of refused reveals, invitations or kill switches must not displace the record of a permitted one.
@@ -78,7 +83,7 @@ impl Call {
 }
 
 /// Describes a key range for the audit log.
-pub(crate) fn keys_text(keys: KeyRange<'_>) -> String {
+pub fn keys_text(keys: KeyRange<'_>) -> String {
     let text = |key: &[u8]| key[..key.len().min(SHOWN_KEY_BYTES)].escape_ascii().to_string();
     match keys {
         KeyRange::Single(key) => text(key),

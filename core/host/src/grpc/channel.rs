@@ -16,9 +16,10 @@ use crate::rpc;
 /// A channel whose calls pass the same checks as those on the connection of its peer.
 #[derive(Clone)]
 pub struct Channel {
-    pub(crate) server: Arc<Server>,
+    /// The server that gets the calls.
+    pub server: Arc<Server>,
     /// The gateway, which serves all connections, names the peer in the extensions of each request instead.
-    pub(crate) peer: Arc<Peer>,
+    pub peer: Arc<Peer>,
 }
 
 impl Service<Request<Body>> for Channel {

@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
+use cfgstore_server_base::errors;
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep, sleep_until};
 use tonic::Status;
@@ -12,12 +13,11 @@ use tonic::body::Body;
 use tonic::codegen::http::{HeaderMap, HeaderName, Response};
 
 use super::Responding;
-use crate::errors;
 use crate::net::interruptible::Interruptible;
 
 /// Time limit for calls that are not long-running, including receiving the request. The processing steps have
 /// shorter timeouts, so this one mainly catches incomplete requests.
-pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(120);
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 static GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 /// The message of etcd.
@@ -30,7 +30,7 @@ tokio::task_local! {
 }
 
 /// Returns how long the client of the running call waits in all, if it has said so.
-pub(crate) fn client_timeout() -> Option<Duration> {
+pub fn client_timeout() -> Option<Duration> {
     match CURRENT.try_with(|it| *it) {
         Ok(Deadline::Client(timeout)) => Some(timeout),
         _ => None,

@@ -46,7 +46,7 @@ impl Inflater {
             .get_or_insert_with(|| tokio::spawn(inflate_on_thread(message.clone(), limit)));
         let inflated = ready!(Pin::new(task).poll(cx));
         self.0 = None;
-        Poll::Ready(inflated.unwrap_or_else(|_| Err(crate::errors::stopped())))
+        Poll::Ready(inflated.unwrap_or_else(|_| Err(cfgstore_server_base::errors::stopped())))
     }
 }
 
@@ -66,7 +66,9 @@ async fn inflate_on_thread(message: Bytes, limit: usize) -> Result<Bytes, Status
         let _permit = permit;
         inflate(&message, limit)
     });
-    inflating.await.unwrap_or_else(|_| Err(crate::errors::stopped()))
+    inflating
+        .await
+        .unwrap_or_else(|_| Err(cfgstore_server_base::errors::stopped()))
 }
 
 /// Inflates a small message in the calling task. It charges the work to the task's cooperative budget, so that a stream

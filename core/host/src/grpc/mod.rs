@@ -7,15 +7,17 @@
 
 mod call;
 mod channel;
-pub(crate) mod credentials;
+pub mod credentials;
 mod deadline;
 mod gzip;
-pub(crate) mod request;
-pub(crate) mod response;
-pub(crate) mod unread;
+pub mod request;
+pub mod response;
+pub mod unread;
 
 use std::sync::Arc;
 
+use cfgstore_server_base::metrics::Calls;
+use cfgstore_server_base::trace::Tracer;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tonic::body::Body;
@@ -23,28 +25,27 @@ use tonic::codegen::http::request::Parts;
 use tonic::codegen::http::{HeaderMap, Response};
 use tonic::{Code, Status};
 
-pub(crate) use crate::framing::{Streaming, is_grpc};
 use crate::host::rules::LocalAccess;
-use crate::metrics::Calls;
 use crate::net::budget::MemoryBudget;
 use crate::net::caller::Peer;
 use crate::net::interruptible::Interruptible;
 use crate::rpc::{RPCS, Rpc};
-use crate::trace::Tracer;
-pub(crate) use call::{Call, keys_text};
+pub use call::{Call, keys_text};
+pub use cfgstore_server_base::framing::Streaming;
+pub(crate) use cfgstore_server_base::framing::is_grpc;
 pub use channel::Channel;
 use deadline::Deadline;
-pub(crate) use deadline::{CALL_TIMEOUT, client_timeout};
-pub(crate) use request::Request;
+pub use deadline::{CALL_TIMEOUT, client_timeout};
+pub use request::Request;
 
 /// The result of a service's method.
-pub(crate) type Reply<T> = Result<tonic::Response<T>, Status>;
+pub type Reply<T> = Result<tonic::Response<T>, Status>;
 
 /// Completes when a call has failed or its response can start.
-pub(crate) type Responding<'a> = BoxFuture<'a, Result<Response<Body>, Status>>;
+pub type Responding<'a> = BoxFuture<'a, Result<Response<Body>, Status>>;
 
 /// The services of a member or an agent.
-pub(crate) trait Backend: Send + Sync {
+pub trait Backend: Send + Sync {
     /// Serves a call. `row` is the method's index in [`RPCS`], or `None` for an unknown method.
     fn call<'a>(
         &'a self,
@@ -59,9 +60,12 @@ pub(crate) trait Backend: Send + Sync {
 }
 
 /// The entry point of all calls, whether they come from a connection or from the JSON gateway.
-pub(crate) struct Server {
+pub struct Server {
+    /// Counts the calls.
     pub calls: Arc<Calls>,
+    /// Traces the calls.
     pub tracer: Tracer,
+    /// Serves the calls.
     pub backend: Box<dyn Backend>,
 }
 

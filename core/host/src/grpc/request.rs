@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
+use cfgstore_server_base::framing::{HEAD_BYTES, Streaming};
 use cfgstore_store::Caller;
 use futures_util::StreamExt;
 use futures_util::stream;
@@ -17,7 +18,6 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
 use super::gzip::Inflater;
-use crate::framing::{HEAD_BYTES, Streaming};
 use crate::grpc::Call;
 use crate::net::caller::Peer;
 
@@ -26,17 +26,22 @@ static GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 const COMPRESSED: u8 = 1;
 
 /// A request that has passed the gate of a member.
-pub(crate) struct Request<T> {
+pub struct Request<T> {
+    /// The decoded message, or the stream of them.
     pub message: T,
+    /// The gate's record of the call.
     pub call: Arc<Call>,
+    /// The client at the other end of the connection.
     pub peer: Arc<Peer>,
 }
 
 impl<T> Request<T> {
+    /// Returns the message.
     pub fn get_ref(&self) -> &T {
         &self.message
     }
 
+    /// Returns the gate's record of the call.
     pub fn call(&self) -> Arc<Call> {
         self.call.clone()
     }
@@ -51,24 +56,25 @@ impl<T> Request<T> {
         self.call.object.get_or_init(|| object(&self.message));
     }
 
+    /// Returns the message, and drops the rest.
     pub fn into_inner(self) -> T {
         self.message
     }
 }
 
 /// Decodes a message, whose keys and values then share its buffer.
-pub(crate) fn decode<M: Message + Default>(message: Bytes) -> Result<M, Status> {
+pub fn decode<M: Message + Default>(message: Bytes) -> Result<M, Status> {
     M::decode(message).map_err(|error| Status::internal(error.to_string()))
 }
 
 /// Decodes each message of a stream.
-pub(crate) fn decode_each<M: Message + Default + 'static>(messages: Streaming<Bytes>) -> Streaming<M> {
+pub fn decode_each<M: Message + Default + 'static>(messages: Streaming<Bytes>) -> Streaming<M> {
     messages.map(|message| decode(message?)).boxed()
 }
 
 /// Splits a body into messages. Each gets a buffer of its exact size, so that a key that outlives its call does not
 /// keep the connection's buffer in memory.
-pub(crate) struct Reader<B> {
+pub struct Reader<B> {
     body: B,
     max_message_bytes: usize,
     accepts_gzip: bool,

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use cfgstore_server_base::framing::{HEAD_BYTES, trailers};
 use futures_util::{Stream, StreamExt, stream};
 use http_body::Frame;
 use prost::Message;
@@ -15,13 +16,12 @@ use tonic::codegen::http::{HeaderMap, HeaderValue, Response};
 use tonic::metadata::GRPC_CONTENT_TYPE;
 
 use super::Streaming;
-use crate::framing::{HEAD_BYTES, trailers};
 
 /// Messages that are ready together are combined until they reach this size.
 const COMBINED_BYTES: usize = 32 << 10;
 
 /// Encodes a message with its prefix, in a buffer of the exact size.
-pub(crate) fn encode(message: &impl Message) -> Bytes {
+pub fn encode(message: &impl Message) -> Bytes {
     let length = message.encoded_len();
     let mut framed = Vec::with_capacity(HEAD_BYTES + length);
     framed.push(0);
@@ -35,7 +35,7 @@ pub(crate) fn encode(message: &impl Message) -> Bytes {
 }
 
 /// Encodes each message of a stream.
-pub(crate) fn encode_each(
+pub fn encode_each(
     messages: impl Stream<Item = Result<impl Message, Status>> + Send + 'static,
 ) -> Streaming<Bytes> {
     combined(Box::pin(messages.map(|message| Ok(encode(&message?)))))
@@ -64,7 +64,7 @@ fn combined(messages: Streaming<Bytes>) -> Streaming<Bytes> {
 }
 
 /// Returns the response of a call that has not failed so far.
-pub(crate) fn start(metadata: HeaderMap, body: Body) -> Response<Body> {
+pub fn start(metadata: HeaderMap, body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     *response.headers_mut() = metadata;
     response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
@@ -72,11 +72,12 @@ pub(crate) fn start(metadata: HeaderMap, body: Body) -> Response<Body> {
 }
 
 /// The remainder of a response: encoded messages with their prefixes, followed by the status.
-pub(crate) enum ResponseBody {
+pub enum ResponseBody {
     /// The only message, until it is sent.
     Single(Option<Bytes>),
     /// Each item consists of whole messages. An error becomes the status.
     Stream(Streaming<Bytes>),
+    /// The status has been sent.
     Ended,
 }
 

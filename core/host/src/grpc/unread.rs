@@ -17,24 +17,26 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_common::IgnorePoison;
+use cfgstore_server_base::errors;
+use cfgstore_server_base::framing::trailers;
 use http_body::{Body, Frame};
 use prost::Message;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tonic::{Response, Status};
 
-use crate::errors;
-use crate::framing::trailers;
 use crate::net::budget::{ConnectionBytes, MemoryBudget, Share};
 use crate::net::http2::PIECE_BYTES;
 use crate::net::{SMALL_DATA_BYTES, time_to_read};
 
+const LOG: &str = "cfgstore_server::grpc::unread";
+
 /// Maximum size of a single response message.
-pub(crate) const MAX_RESPONSE_BYTES: usize = 256 << 20;
+pub const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
 /// Wraps a message in a response, or fails if it is too large. The gate may still reject a large read; see
 /// [`LargeMessage`].
-pub(crate) fn bounded<M: Message>(response: M, is_read: bool) -> Result<Response<M>, Status> {
+pub fn bounded<M: Message>(response: M, is_read: bool) -> Result<Response<M>, Status> {
     let bytes = response.encoded_len();
     if bytes > MAX_RESPONSE_BYTES {
         return Err(Status::resource_exhausted(format!(
@@ -54,21 +56,21 @@ const MAX_WHOLE_BYTES: usize = 4 * PIECE_BYTES;
 
 /// A response extension that announces a large message before it is encoded.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct LargeMessage {
+pub struct LargeMessage {
     bytes: usize,
     is_read: bool,
 }
 
 /// The budget reserved for a large message until the client has read it.
 #[derive(Debug)]
-pub(crate) struct Reservation {
+pub struct Reservation {
     message: LargeMessage,
     _share: Arc<Share>,
 }
 
 impl LargeMessage {
     /// Returns the extension for a message of this size, or `None` if the message is small.
-    pub fn of(bytes: usize, is_read: bool) -> Option<LargeMessage> {
+    pub(crate) fn of(bytes: usize, is_read: bool) -> Option<LargeMessage> {
         (bytes >= SMALL_DATA_BYTES).then_some(LargeMessage { bytes, is_read })
     }
 
@@ -101,16 +103,23 @@ impl LargeMessage {
 /// A response extension for a finite stream that holds significant resources. The stream is dropped if its
 /// client stalls.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Finite;
+pub struct Finite;
 
 /// A response body that enforces read deadlines if it is large.
-pub(crate) enum DeadlineBody<B> {
-    Small { body: B, _taken: Option<Reservation> },
+pub enum DeadlineBody<B> {
+    /// It has no deadline.
+    Small {
+        /// The response.
+        body: B,
+        /// Counts the response against a budget until it is dropped.
+        _taken: Option<Reservation>,
+    },
+    /// It must be read in time.
     Large(Watched<B>),
 }
 
 /// A body that a watchdog drops when the client stalls.
-pub(crate) struct Watched<B> {
+pub struct Watched<B> {
     source: Arc<Mutex<Source<B>>>,
     watchdog: JoinHandle<()>,
 }
@@ -180,7 +189,7 @@ async fn watch<B>(source: Weak<Mutex<Source<B>>>, idle_timeout: Duration, time: 
     let body = source.body.take();
     drop(source);
     drop(body);
-    tracing::info!("dropped a response that the client read too slowly");
+    tracing::info!(target: LOG, "dropped a response that the client read too slowly");
 }
 
 /// Returns once the client has read nothing between two checks.

@@ -7,19 +7,20 @@ use cfgstore_client::environment::Name;
 use cfgstore_store::{Auth, Record, State};
 
 /// Every change of encryption keys or grants also writes this key, so that one lookup notices the change.
-pub(crate) const VERSION_KEY: &str = "/_cfgstore/env/version";
+pub const VERSION_KEY: &str = "/_cfgstore/env/version";
 /// How long a mirror holds back a secret whose data key it lacks. The limit keeps a member without the master key from
 /// blocking the mirror forever.
-pub(crate) const MAX_KEY_WAIT: Duration = Duration::from_secs(30);
+pub const MAX_KEY_WAIT: Duration = Duration::from_secs(30);
 
 /// The users, roles and keys that the mirror thread has given to the mirrors. The serving thread publishes only under
 /// these same rights.
-pub(crate) struct AppliedRights {
+pub struct AppliedRights {
     auth: Arc<Auth>,
     keys: KeyChangeDetector,
 }
 
 impl AppliedRights {
+    /// Notes the rights and keys of `state`.
     pub fn of(state: &State) -> AppliedRights {
         AppliedRights {
             auth: state.auth().clone(),
@@ -38,14 +39,14 @@ impl AppliedRights {
 /// The encryption keys and environments that were last seen in a store. Comparing them is cheap enough for every
 /// revision.
 #[derive(Default)]
-pub(crate) struct KeyChangeDetector {
+pub struct KeyChangeDetector {
     /// The revision that last wrote [`VERSION_KEY`].
     version: Option<i64>,
     environments: Vec<Name>,
 }
 
 impl KeyChangeDetector {
-    pub fn of(state: &State) -> KeyChangeDetector {
+    pub(crate) fn of(state: &State) -> KeyChangeDetector {
         let version = state.get(VERSION_KEY.as_bytes()).map(Record::mod_revision);
         KeyChangeDetector {
             version,
@@ -53,6 +54,8 @@ impl KeyChangeDetector {
         }
     }
 
+    /// Returns whether `state` has the keys and environments that were last seen.
+    #[inline]
     pub fn matches(&self, state: &State) -> bool {
         let version = state.get(VERSION_KEY.as_bytes()).map(Record::mod_revision);
         version == self.version && state.environments().eq(&self.environments)

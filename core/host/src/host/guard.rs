@@ -21,11 +21,12 @@ use std::time::Duration;
 
 use cfgstore_client::host::HostPaths;
 use cfgstore_replica::Member;
+use cfgstore_server_base::placed::{CHECK_INTERVAL, RecreateTimer, TrackedFile};
+use cfgstore_server_base::stop::Stop;
+use cfgstore_server_base::sys;
 use tokio::time::MissedTickBehavior;
 
-use crate::placed::{CHECK_INTERVAL, RecreateTimer, TrackedFile};
-use crate::stop::Stop;
-use crate::sys;
+const LOG: &str = "cfgstore_server::host::guard";
 
 /// The time between two checks of the lock file and the write-ahead log. It bounds how long two servers can both grant
 /// the same lock to their clients.
@@ -38,7 +39,7 @@ const LOCK_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// agent has no such log, and passes `None`. [`TrackedFile`] remembers which file a path named.
 ///
 /// It also reopens the server's text log, `log_file`, if that is removed or rotated.
-pub(crate) async fn run(paths: HostPaths, lock: TrackedFile, member: Option<Member>, stop: &Stop) {
+pub async fn run(paths: HostPaths, lock: TrackedFile, member: Option<Member>, stop: &Stop) {
     let mut log_file = LogFile::from_stderr(&paths);
     let mut log_file_checks = tokio::time::interval(CHECK_INTERVAL);
     log_file_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -98,7 +99,7 @@ impl LogFile {
     fn reopen_if_displaced(&mut self, lock: &TrackedFile) {
         // After a failure, the old file stays in use until the next attempt.
         if self.repair.should_recreate(&self.file, Some(lock)) && self.reopen().is_ok() {
-            tracing::info!("the log file was removed or rotated, and continues here");
+            tracing::info!(target: LOG, "the log file was removed or rotated, and continues here");
         }
     }
 

@@ -25,6 +25,8 @@ use tokio::sync::watch;
 
 use super::sync::{Exclusive, Watched};
 
+const LOG: &str = "cfgstore_server::host::handover";
+
 /// The list is padded to this size and overwritten in place, so that hundreds of locks fit on a full disk.
 const RESERVED_BYTES: usize = 64 << 10;
 /// A lock is listed against a crash only once it has lasted this long. A shorter one is not worth a write.
@@ -60,12 +62,12 @@ struct SavedLocks {
 
 /// The locks that pass between two servers of a host. The default value has no files, and so passes on nothing.
 #[derive(Default)]
-pub(crate) struct Handover {
+pub struct Handover {
     /// The absolute path of the data directory.
     pub data_dir: String,
     /// The locks whose holders have no stream to this server, by lease id. They were either adopted from the previous
     /// server, or are left for the next.
-    pub locks: Watched<Arc<BTreeMap<i64, HeldLock>>>,
+    pub(crate) locks: Watched<Arc<BTreeMap<i64, HeldLock>>>,
     /// Further locks to list in the file, in case this server crashes. See [`Handover::persist_while_held`].
     persisted_for_crash: Exclusive<Vec<Weak<ListedWhileAlive>>>,
     /// Counts the streams that hold a lock, and never sends a value. Each stream keeps a receiver until it has released
@@ -84,7 +86,7 @@ impl Handover {
     /// other machine shares the store.
     pub fn open(data_dir: &Path, is_standalone: bool) -> Handover {
         Handover::load(data_dir, is_standalone)
-            .inspect_err(|error| tracing::warn!(%error, "cannot open {HELD_LOCKS} or {LOCK_HOLDERS}; a restart may end locks"))
+            .inspect_err(|error| tracing::warn!(target: LOG, %error, "cannot open {HELD_LOCKS} or {LOCK_HOLDERS}; a restart may end locks"))
             .unwrap_or_default()
     }
 
@@ -127,14 +129,14 @@ impl Handover {
     }
 
     /// Returns whether the holder of a lock still runs, and has not given it up.
-    pub fn is_holder_alive(&self, lease: i64) -> bool {
+    pub(crate) fn is_holder_alive(&self, lease: i64) -> bool {
         let is_locked = |file| cfgstore_os::is_byte_locked(file, lease.cast_unsigned()).unwrap_or(false);
         self.holders.as_ref().is_some_and(is_locked)
     }
 
     /// Records a lock for the next server. A lock without a byte lock is left out, because
     /// that server could not tell when it ends.
-    pub fn pass_to_next_server(&self, lease: i64, lock: HeldLock) {
+    pub(crate) fn pass_to_next_server(&self, lease: i64, lock: HeldLock) {
         if self.is_holder_alive(lease) {
             self.locks.update(|locks| {
                 Arc::make_mut(locks).insert(lease, lock.clone());
@@ -145,7 +147,7 @@ impl Handover {
     /// Keeps a lock in the file for as long as this future lives, so that the lock survives a crash of the server. It
     /// does so only in a container, whose entrypoint restarts a crashed server at once, and only for a lock that has a
     /// byte lock and has lasted for [`MIN_HOLD_TO_PERSIST`]. It never returns.
-    pub async fn persist_while_held(&self, lease: i64, lock: &HeldLock) -> std::convert::Infallible {
+    pub(crate) async fn persist_while_held(&self, lease: i64, lock: &HeldLock) -> std::convert::Infallible {
         if std::env::var_os(RUN_VARIABLE).is_none() {
             return std::future::pending().await;
         }
@@ -163,7 +165,7 @@ impl Handover {
     }
 
     /// Removes a lock from the adopted ones.
-    pub fn remove_adopted_lock(&self, lease: i64) {
+    pub(crate) fn remove_adopted_lock(&self, lease: i64) {
         if self.locks.get().contains_key(&lease) {
             self.locks.update(|locks| {
                 Arc::make_mut(locks).remove(&lease);
@@ -173,7 +175,7 @@ impl Handover {
 
     /// Waits until no adopted lock that conflicts with `name` is about to be released. That is the case for a lock
     /// whose holder has released its byte lock.
-    pub async fn wait_for_pending_releases(&self, name: &[u8]) {
+    pub(crate) async fn wait_for_pending_releases(&self, name: &[u8]) {
         let is_ending = |(&lease, lock): (&i64, &HeldLock)| {
             locks_contend(&lock.name, name) && !self.is_holder_alive(lease)
         };
@@ -200,7 +202,7 @@ impl Handover {
             list_file.set_len(json.len() as u64)
         });
         if let Err(error) = written {
-            tracing::warn!(%error, "cannot write {HELD_LOCKS}; a restart may end locks");
+            tracing::warn!(target: LOG, %error, "cannot write {HELD_LOCKS}; a restart may end locks");
         }
     }
 }

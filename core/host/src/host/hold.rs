@@ -12,6 +12,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use cfgstore_client::{LockRefusal, ReadWriteClaim, locks_contend, locks_may_mismatch};
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_server_base::framing::Streaming;
+use cfgstore_server_base::stop::Stop;
+use cfgstore_server_base::{errors, trace};
 use futures_util::{FutureExt, StreamExt};
 use pb::hold_request::Request as HoldRequest;
 use pb::hold_response::Response as HoldResponse;
@@ -23,10 +26,6 @@ use tonic::{Response, Status};
 use super::handover::{Handover, HeldLock};
 use super::metrics::HostMetrics;
 use super::sync::Watched;
-use crate::errors;
-use crate::framing::Streaming;
-use crate::stop::Stop;
-use crate::trace;
 
 /// How long a stopping server waits for holders that are ending at the same time. Their locks are released.
 const LINGER: Duration = Duration::from_millis(50);
@@ -37,22 +36,28 @@ const ABANDONED_TIMEOUT: Duration = Duration::from_secs(1);
 /// Number of responses that end a stream: `detached` and a status.
 const FINAL_RESPONSES: usize = 2;
 
-pub(crate) type HoldResponses = Streaming<pb::HoldResponse>;
+/// What the server sends on the stream of a lock.
+pub type HoldResponses = Streaming<pb::HoldResponse>;
 
 /// The first request of a stream.
-pub(crate) enum Claim {
+pub enum Claim {
+    /// The client wants the lock.
     Acquire(pb::Acquire),
+    /// The client held the lock on an earlier stream.
     Resume(pb::Resume),
 }
 
 /// The reason why a client stopped holding or waiting for a lock.
-pub(crate) enum HoldEnd {
+pub enum HoldEnd {
     /// The client requested the release.
     Released,
     /// The stream was closed or failed.
     Disconnected,
+    /// The client has waited as long as it wanted to.
     TimedOut(LockRefusal),
+    /// The client does not hold the lock any more, for this reason.
     Lost(String),
+    /// A call for the lock has failed.
     Failed(Status),
     /// The server stops while the client holds the lock. The lease is valid until this time.
     Detached(Instant),
@@ -71,7 +76,7 @@ impl HoldEnd {
 }
 
 /// Acquires and releases a lock, either at the local member or at remote members.
-pub(crate) trait Holder: Send + 'static {
+pub trait Holder: Send + 'static {
     /// Waits for the lock and holds it. Returns the reason why it stopped.
     fn hold(&mut self, claim: Claim, stream: &mut HoldStream) -> impl Future<Output = HoldEnd> + Send;
 
@@ -87,7 +92,7 @@ pub(crate) trait Holder: Send + 'static {
 ///
 /// A program that drops a lock gets no confirmation, and must not be refused if it asks for the lock again at once.
 #[derive(Clone, Default)]
-pub(crate) struct Abandoned(Watched<Vec<Bytes>>);
+pub struct Abandoned(Watched<Vec<Bytes>>);
 
 impl Abandoned {
     async fn release(&self, name: &Bytes, holder: impl Holder) {
@@ -115,14 +120,16 @@ impl Abandoned {
 
 /// What the handover needs to know about the client of a stream.
 #[derive(Default)]
-pub(crate) struct Origin {
+pub struct Origin {
+    /// Records the lock for the next server.
     pub handover: Arc<Handover>,
+    /// The name of the access rule that applies to the process, if any.
     pub rule: Option<String>,
-    pub is_adopter: bool,
+    pub(crate) is_adopter: bool,
 }
 
 /// One stream that holds, or waits for, one lock.
-pub(crate) struct HoldStream {
+pub struct HoldStream {
     requests: Streaming<pb::HoldRequest>,
     responses: mpsc::Sender<Result<pb::HoldResponse, Status>>,
     metrics: Arc<HostMetrics>,
@@ -136,7 +143,7 @@ pub(crate) struct HoldStream {
 }
 
 /// Serves a stream in a task of its own.
-pub(crate) fn serve(
+pub fn serve(
     requests: Streaming<pb::HoldRequest>,
     holder: impl Holder,
     metrics: Arc<HostMetrics>,

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use cfgstore_client::host::{HostPaths, Subject};
 use cfgstore_mirror::{Location, PublisherOptions, acl};
 use cfgstore_releases::Host;
+use cfgstore_server_base::config::HostConfig;
+use cfgstore_server_base::placed::TrackedFile;
 
 use super::mirror_writer::{self, dir_mode};
 use super::report::{data_dir_name, host_name};
 use super::rule::Rule;
-use crate::config::HostConfig;
-use crate::placed::TrackedFile;
 
 /// Whether the server's unix group may use the main mirror. An administrator allows that with the mode of a directory.
 pub(super) struct GroupAccess {

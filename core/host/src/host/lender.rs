@@ -8,7 +8,8 @@ use tokio::sync::Notify;
 
 use super::sync::Exclusive;
 
-pub(crate) struct Lender<T> {
+/// Holds a value while its owner is idle, so that another thread can use it.
+pub struct Lender<T> {
     /// `None` while the owner or a borrower uses the value.
     idle: Exclusive<Option<Box<T>>>,
     returned: Notify,
@@ -25,7 +26,7 @@ impl<T> Default for Lender<T> {
 
 impl<T> Lender<T> {
     /// Lends `value` until `waiting` completes, and then takes it back.
-    pub async fn lend_while<R>(&self, value: Box<T>, waiting: impl Future<Output = R>) -> (Box<T>, R) {
+    pub(crate) async fn lend_while<R>(&self, value: Box<T>, waiting: impl Future<Output = R>) -> (Box<T>, R) {
         self.idle.with(|idle| *idle = Some(value));
         let output = waiting.await;
         loop {

@@ -22,7 +22,7 @@ const MAX_SCANNED_CHANGES: usize = 64;
 /// - `full` is set, or nothing was published yet (revision 0);
 /// - the changes are no longer available; or
 /// - the mirror has the data of another store, as when an empty member receives the data of a restored cluster.
-pub(super) fn publish(mirrors: &mut Mirrors, cluster_id: u64, state: &State, full: bool) {
+pub fn publish(mirrors: &mut Mirrors, cluster_id: u64, state: &State, full: bool) {
     let main = &mirrors.main;
     let published_revision = main.progress().get().revision;
     let is_of_this_store = main
@@ -47,7 +47,7 @@ pub(super) fn publish(mirrors: &mut Mirrors, cluster_id: u64, state: &State, ful
 }
 
 /// Publishes `records`, which lead from the mirrors' revision to that of `state`. Returns whether that succeeded.
-pub(super) fn publish_records(mirrors: &mut Mirrors, state: &State, records: &[Record]) -> bool {
+pub fn publish_records(mirrors: &mut Mirrors, state: &State, records: &[Record]) -> bool {
     let published_revision = mirrors.main.progress().get().revision;
     let changes: Vec<Change<'_>> = records.iter().map(to_change).collect();
     if !mirrors.publish_changes(state.revision(), &changes) {
@@ -99,7 +99,7 @@ fn changed_records(state: &State, revision: i64) -> Option<Vec<Record>> {
 
 /// Like [`changed_records`], but takes a bounded time, so that it can run on the thread that serves clients. It also
 /// returns `None` if there are more than a few changes.
-pub(super) fn small_change_batch(state: &State, revision: i64) -> Option<Vec<Record>> {
+pub fn small_change_batch(state: &State, revision: i64) -> Option<Vec<Record>> {
     let changes = state.changes(revision + 1).ok()?;
     let mut records = Vec::new();
     for (count, record) in changes.enumerate() {
@@ -190,7 +190,7 @@ mod tests {
     fn changes_are_never_put_on_the_copy_of_another_store() {
         let dir = tempfile::tempdir().unwrap();
         let paths = HostPaths::new(dir.path());
-        let mut config = crate::config::HostConfig::new(paths.data_dir());
+        let mut config = cfgstore_server_base::config::HostConfig::new(paths.data_dir());
         config.mirror_dir = Some(paths.mirror_link());
         let host = SharedHost::new(&config, &Rules::load(&config).unwrap());
         let mut mirrors = Mirrors::open(&host).unwrap();

@@ -5,36 +5,36 @@ use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use cfgstore_mirror::boot_ms;
+use cfgstore_server_base::metrics::{Collector, Durations, Samples, catalog};
 
 use super::shared::SharedHost;
-use crate::metrics::{Collector, Durations, Samples, catalog};
 
 /// See the [`catalog`] for the meaning of the counters.
 #[derive(Default)]
-pub(crate) struct HostMetrics {
+pub struct HostMetrics {
     /// When the mirror was last known to be current, or was opened if it never was. 0 until it is opened.
-    pub confirmed_boot_ms: AtomicU64,
+    pub(crate) confirmed_boot_ms: AtomicU64,
     /// The highest revision of the mirrored store that this process has seen.
     pub known_revision: AtomicI64,
-    pub reloads: AtomicU64,
+    pub(crate) reloads: AtomicU64,
     publish: Durations,
-    pub write_visible: Durations,
+    pub(crate) write_visible: Durations,
     change_lag: Durations,
-    pub locks_held: AtomicU64,
-    pub locks_acquired: AtomicU64,
-    pub locks_timed_out: AtomicU64,
-    pub locks_lost: AtomicU64,
-    pub lock_wait: Durations,
+    pub(crate) locks_held: AtomicU64,
+    pub(crate) locks_acquired: AtomicU64,
+    pub(crate) locks_timed_out: AtomicU64,
+    pub(crate) locks_lost: AtomicU64,
+    pub(crate) lock_wait: Durations,
 }
 
 impl HostMetrics {
     /// Records the time that one generation took to publish.
-    pub fn record_publish(&self, took: Duration) {
+    pub(crate) fn record_publish(&self, took: Duration) {
         self.publish.record(took);
     }
 
     /// Records the lag of one change. It counts as 0 if the leader's clock is too far ahead of this host's.
-    pub fn record_change(&self, changed_unix_ms: i64, published: SystemTime) {
+    pub(crate) fn record_change(&self, changed_unix_ms: i64, published: SystemTime) {
         let published = published.duration_since(UNIX_EPOCH).unwrap_or_default();
         let changed = Duration::from_millis(changed_unix_ms.unsigned_abs());
         self.change_lag.record(published.saturating_sub(changed));

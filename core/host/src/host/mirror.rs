@@ -15,6 +15,8 @@ use cfgstore_mirror::{PublishError, Reader};
 use cfgstore_proto::cfgstore::v1::StatusResponse;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_releases::Host;
+use cfgstore_server_base::metrics::Registry;
+use cfgstore_server_base::start_error::StartError;
 use cfgstore_store::State;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -30,8 +32,8 @@ use super::shared::SharedHost;
 use super::state::HostState;
 use super::sync::Watcher;
 use super::{pools, releases};
-use crate::metrics::Registry;
-use crate::start_error::StartError;
+
+const LOG: &str = "cfgstore_server::host::mirror";
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -41,14 +43,15 @@ const MAX_OPEN_REQUESTS: usize = 16;
 type OpenRequest = oneshot::Sender<Result<(), String>>;
 
 /// Supplies the data of the mirror. All methods run on the mirror thread and may block.
-pub(crate) trait Source {
+pub trait Source {
+    /// What the source waits for.
     type Event;
 
     /// Creates the thread's runtime, with the drivers that this source needs.
     fn runtime() -> io::Result<Runtime>;
 
     /// Waits for the next event. Returning `None` stops the thread. Must be cancel-safe.
-    async fn next_event(&mut self) -> Option<Self::Event>;
+    fn next_event(&mut self) -> impl Future<Output = Option<Self::Event>>;
 
     /// Handles an event, usually by publishing changes.
     fn handle(&mut self, event: Self::Event, mirrors: &mut Mirrors);
@@ -69,7 +72,7 @@ pub(crate) trait Source {
 
 /// A handle through which services observe the mirror. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Mirror {
+pub struct Mirror {
     /// That of the main mirror.
     progress: Watcher<MirrorProgress>,
     host: Arc<SharedHost>,
@@ -90,6 +93,8 @@ impl Mirror {
         self.host.state.get()
     }
 
+    /// Returns the counters of the host.
+    #[inline]
     pub fn metrics(&self) -> &Arc<HostMetrics> {
         &self.host.metrics
     }
@@ -99,6 +104,8 @@ impl Mirror {
         registry.register(&self.host);
     }
 
+    /// Returns the rules for local processes.
+    #[inline]
     pub fn rules(&self) -> &Rules {
         &self.host.rules
     }
@@ -114,12 +121,12 @@ impl Mirror {
     }
 
     /// Returns what distinguishes this host in a release.
-    pub fn release_host(&self) -> &Host {
+    pub(crate) fn release_host(&self) -> &Host {
         &self.host.layout.release_host
     }
 
     /// Waits until the counts of the running releases include the requests that have ended.
-    pub async fn counted(&self) {
+    pub(crate) async fn counted(&self) {
         let mut counts = self.host.releases_counted.subscribe();
         // The first scan may have begun before the last request ended.
         for _ in 0..2 {
@@ -140,7 +147,7 @@ impl Mirror {
     }
 
     /// Returns the cluster id, and the revision of that cluster which all mirrors of the host have reached.
-    pub fn shown_everywhere(&self) -> (u64, i64) {
+    pub(crate) fn shown_everywhere(&self) -> (u64, i64) {
         let cluster_id = self.progress.get().cluster_id;
         let revision = |mirror: MirrorProgress| {
             if mirror.cluster_id == cluster_id {
@@ -164,7 +171,7 @@ impl Mirror {
     }
 
     /// Returns a future that completes when the main mirror next changes.
-    pub fn next_publication(&self) -> impl Future<Output = ()> + Send + use<> {
+    pub(crate) fn next_publication(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut progress = self.progress.clone();
         progress.see();
         // The host's state owns the sender, so the channel stays open.
@@ -293,7 +300,7 @@ impl Mirror {
 }
 
 /// The running thread.
-pub(crate) struct MirrorThread {
+pub struct MirrorThread {
     mirror: Mirror,
     lender: Arc<Lender<Mirrors>>,
     stop: oneshot::Sender<()>,
@@ -369,11 +376,13 @@ impl MirrorThread {
         })
     }
 
+    /// Returns the handle through which other threads use the mirror.
     pub fn mirror(&self) -> &Mirror {
         &self.mirror
     }
 
-    pub(super) fn lender(&self) -> &Arc<Lender<Mirrors>> {
+    /// Returns the lender that has the mirrors while the thread is idle.
+    pub fn lender(&self) -> &Arc<Lender<Mirrors>> {
         &self.lender
     }
 
@@ -383,7 +392,7 @@ impl MirrorThread {
         let _ = self.stop.send(());
         let joined = tokio::task::spawn_blocking(move || self.thread.join()).await;
         if !matches!(joined, Ok(Ok(()))) {
-            tracing::error!("the mirror thread did not exit cleanly");
+            tracing::error!(target: LOG, "the mirror thread did not exit cleanly");
         }
     }
 }
@@ -476,7 +485,7 @@ impl Inbox {
             match open() {
                 Ok(mirrors) => return Some((mirrors, request)),
                 Err(error) => {
-                    tracing::error!(%error, "cannot open the mirror that a local process requested");
+                    tracing::error!(target: LOG, %error, "cannot open the mirror that a local process requested");
                     let _ = request.send(Err(error.to_string()));
                 }
             }
@@ -503,8 +512,8 @@ impl Inbox {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::HostConfig;
     use crate::host::rules::Rules;
+    use cfgstore_server_base::config::HostConfig;
 
     #[test]
     fn the_status_and_a_publish_do_not_wait_for_each_other() {

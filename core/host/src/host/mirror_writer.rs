@@ -9,13 +9,15 @@ use cfgstore_client::host::{self, HostPaths};
 use cfgstore_common::namespace::is_reserved;
 use cfgstore_link_values::disk::AllowedReaders;
 use cfgstore_mirror::{Change, KeyRanges, Location, PublishError, Publisher, PublisherOptions, Snapshot};
+use cfgstore_server_base::placed::TrackedFile;
 use tokio::sync::Notify;
 
 use super::pools::Pools;
 use super::releases::Releases;
 use super::state::{HostState, MirrorState};
 use super::sync::{Published, Watched};
-use crate::placed::TrackedFile;
+
+const LOG: &str = "cfgstore_server::host::mirror_writer";
 
 /// Bounds of the exponential backoff after a failed publish.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
@@ -40,27 +42,29 @@ pub(crate) struct LiveMirror {
 
 /// What a mirror has published last.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct MirrorProgress {
+pub struct MirrorProgress {
     /// The last published generation, or 0 before the first.
     pub generation: u64,
     /// The last published revision, or 0 before the first.
     pub revision: i64,
     /// The cluster to which the revision belongs.
     pub cluster_id: u64,
-    pub published_unix_ms: u64,
+    pub(crate) published_unix_ms: u64,
+    /// The number of published keys.
     pub keys: usize,
+    /// The size of the published data.
     pub size_bytes: u64,
     /// The data is a stored copy or a seed.
     pub is_restored: bool,
     /// The mirror is not being updated, because publishing fails or an agent cannot reach its members.
-    pub failing: bool,
+    pub(crate) failing: bool,
     /// The last publish failed for a reason that the next full copy will not fix, such as lack of space.
     pub publish_failed: bool,
 }
 
 impl MirrorProgress {
     /// Describes a generation that was published without a failure.
-    pub fn of(published: &Snapshot) -> MirrorProgress {
+    pub(crate) fn of(published: &Snapshot) -> MirrorProgress {
         MirrorProgress {
             generation: published.generation(),
             revision: published.revision(),
@@ -90,7 +94,7 @@ pub(crate) fn publisher_options(paths: &HostPaths, mirror_dir: Option<&Path>) ->
     }
     let mut options = PublisherOptions::linked(paths.mirror_link());
     if let Some(fault) = host::shared_memory_fault() {
-        tracing::warn!("{fault}; {}", host::SHARED_MEMORY_REMEDY);
+        tracing::warn!(target: LOG, "{fault}; {}", host::SHARED_MEMORY_REMEDY);
         options.location = Location::Linked {
             link: paths.mirror_link(),
             root: paths.data_dir().to_path_buf(),
@@ -122,7 +126,7 @@ pub(crate) fn is_mirrored(key: &[u8], has_releases: bool) -> bool {
 }
 
 /// The write side of one mirror.
-pub(crate) struct MirrorWriter {
+pub struct MirrorWriter {
     options: PublisherOptions,
     /// The lock of the data directory. Once it is displaced, the mirror's link belongs to another server.
     lock: TrackedFile,
@@ -138,7 +142,7 @@ pub(crate) struct MirrorWriter {
     keys: Option<Vec<(String, String)>>,
     are_keys_written: bool,
     /// The environments that the readers are granted, and whose keys the members have lost.
-    pub locked: Vec<String>,
+    pub(crate) locked: Vec<String>,
     /// `None` until the rights are known.
     readable: Option<KeyRanges>,
 }
@@ -156,7 +160,7 @@ struct Failure {
 impl MirrorWriter {
     /// Opens the mirror, keeping the data of the previous process, and reports its path. If
     /// shared memory is full, a later publish creates the mirror.
-    pub fn open(
+    pub(crate) fn open(
         options: PublisherOptions,
         lock: TrackedFile,
         live: Arc<LiveMirror>,
@@ -190,12 +194,12 @@ impl MirrorWriter {
         }
         let publisher = Publisher::open(self.options.clone())?;
         if let Some(damage) = publisher.found_damage() {
-            tracing::warn!(%damage, "the mirror left by the last process is unreadable, it is replaced");
+            tracing::warn!(target: LOG, %damage, "the mirror left by the last process is unreadable, it is replaced");
         }
         self.live.pools.open(publisher.dir(), &self.options);
         self.live.releases.open(publisher.dir(), &self.options);
         if let Err(error) = cfgstore_mirror::notes::create(publisher.dir(), &self.options) {
-            tracing::warn!(%error, "the status will not see the requests and departed workers of this mirror's readers");
+            tracing::warn!(target: LOG, %error, "the status will not see the requests and departed workers of this mirror's readers");
         }
         self.live.releases.update_running_steps(publisher.current());
         self.dir = Some(publisher.dir().to_path_buf());
@@ -209,20 +213,23 @@ impl MirrorWriter {
         self.publisher.as_ref().and_then(Publisher::current)
     }
 
+    /// Returns the mirror's directory, if it has one.
     pub fn dir(&self) -> Option<&Path> {
         self.dir.as_deref()
     }
 
-    pub fn live(&self) -> &Arc<LiveMirror> {
+    pub(crate) fn live(&self) -> &Arc<LiveMirror> {
         &self.live
     }
 
+    /// Returns how far the mirror has got.
+    #[inline]
     pub fn progress(&self) -> &Watched<MirrorProgress> {
         &self.live.progress
     }
 
     /// Changes this mirror's part of the host's state, if that lists it.
-    pub fn update_state(&self, change: impl Fn(&mut MirrorState)) {
+    pub(crate) fn update_state(&self, change: impl Fn(&mut MirrorState)) {
         self.host_state
             .update(|state| state.mirror_mut(&self.live).map(&change));
     }
@@ -248,7 +255,7 @@ impl MirrorWriter {
     }
 
     /// Returns whether the last publish failed for lack of a base generation, which a full copy fixes.
-    pub fn needs_full_copy(&self) -> bool {
+    pub(crate) fn needs_full_copy(&self) -> bool {
         let error = self.failure.as_ref().map(|failure| &failure.error);
         matches!(
             error,
@@ -262,7 +269,7 @@ impl MirrorWriter {
     }
 
     /// Withdraws the published keys that are outside `readable`. This ignores the backoff.
-    pub fn limit_to(&mut self, readable: &KeyRanges) {
+    pub(crate) fn limit_to(&mut self, readable: &KeyRanges) {
         self.readable = Some(readable.clone());
         let published = self.current().map(|current| current.ranges());
         if published.is_some_and(|published| published.intersection(readable) != published) {
@@ -274,19 +281,19 @@ impl MirrorWriter {
     pub fn offer_keys(&mut self, keys: Vec<(String, String)>) {
         self.keys = Some(keys);
         if let Err(error) = self.write_keys() {
-            tracing::warn!(%error, "the encryption keys could not be offered to this host's programs; it will be retried");
+            tracing::warn!(target: LOG, %error, "the encryption keys could not be offered to this host's programs; it will be retried");
         }
     }
 
     /// Returns the data keys that the readers have, which may be those of an earlier process.
-    pub fn offered_keys(&self) -> Vec<(String, String)> {
+    pub(crate) fn offered_keys(&self) -> Vec<(String, String)> {
         self.dir()
             .and_then(|dir| cfgstore_mirror::all_offered_keys(dir).ok())
             .unwrap_or_default()
     }
 
     /// Returns the readers' data keys for one environment, which may be empty, or `None` until they are known.
-    pub fn keys_of(&self, environment: &str) -> Option<&str> {
+    pub(crate) fn keys_of(&self, environment: &str) -> Option<&str> {
         Some(
             self.keys
                 .as_ref()?
@@ -297,11 +304,11 @@ impl MirrorWriter {
     }
 
     /// Returns `None` until the rights are known.
-    pub fn may_show(&self, prefix: &[u8]) -> Option<bool> {
+    pub(crate) fn may_show(&self, prefix: &[u8]) -> Option<bool> {
         Some(self.readable.as_ref()?.contains_prefix(prefix))
     }
 
-    pub fn readers(&self) -> AllowedReaders {
+    pub(crate) fn readers(&self) -> AllowedReaders {
         self.options
             .reader
             .map_or(AllowedReaders::Mode(self.options.dir_mode), AllowedReaders::Only)
@@ -317,7 +324,7 @@ impl MirrorWriter {
     }
 
     /// Admits or excludes the server's group.
-    pub fn share_with_group(&mut self, is_shared: bool) {
+    pub(crate) fn share_with_group(&mut self, is_shared: bool) {
         let mode = dir_mode(&self.options, is_shared);
         if std::mem::replace(&mut self.options.dir_mode, mode) == mode {
             return;
@@ -379,7 +386,7 @@ impl MirrorWriter {
         match self.try_publish(write) {
             Ok(()) => {
                 if self.failure.take().is_some() {
-                    tracing::info!("the mirror is published again");
+                    tracing::info!(target: LOG, "the mirror is published again");
                 }
                 true
             }
@@ -409,7 +416,7 @@ impl MirrorWriter {
         };
         let done = write(publisher)?;
         if done.rewrite_deferred {
-            tracing::warn!("the mirror's file system is short of space, only a delta was published");
+            tracing::warn!(target: LOG, "the mirror's file system is short of space, only a delta was published");
         }
         self.live.releases.update_running_steps(publisher.current());
         let progress = publisher.current().map(|published| MirrorProgress::of(published));
@@ -422,7 +429,7 @@ impl MirrorWriter {
         // Log each kind of error once. The messages cannot be compared, because they contain changing sizes.
         let kind = |error: &PublishError| std::mem::discriminant(error);
         if before.as_ref().map(|failure| kind(&failure.error)) != Some(kind(&error)) {
-            tracing::error!(%error, "the mirror could not be published; readers keep the last generation, and it will be retried");
+            tracing::error!(target: LOG, %error, "the mirror could not be published; readers keep the last generation, and it will be retried");
         }
         let pause = before.map_or(MIN_BACKOFF, |failure| (failure.pause * 2).min(MAX_BACKOFF));
         let missing_space = match &error {
@@ -460,7 +467,7 @@ impl MirrorWriter {
     ///
     /// Returns `false` if the directory was removed, and keeps doing so until the caller has tried to publish
     /// a full copy.
-    pub fn heartbeat(&mut self, is_current: bool) -> bool {
+    pub(crate) fn heartbeat(&mut self, is_current: bool) -> bool {
         if !self.are_keys_written || self.keys.as_ref().is_some_and(|it| !it.is_empty()) {
             // Another program may have removed the file. The next publish reports a failure.
             let _ = self.write_keys();
@@ -480,12 +487,12 @@ impl MirrorWriter {
         match result {
             Ok(()) => true,
             Err(PublishError::Removed { path }) => {
-                tracing::error!(path = %path.display(), "the mirror or one of its files was removed; creating a new one");
+                tracing::error!(target: LOG, path = %path.display(), "the mirror or one of its files was removed; creating a new one");
                 self.abandon_dir();
                 false
             }
             Err(error) => {
-                tracing::debug!(%error, "the mirror heartbeat failed");
+                tracing::debug!(target: LOG, %error, "the mirror heartbeat failed");
                 true
             }
         }

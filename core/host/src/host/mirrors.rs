@@ -34,9 +34,11 @@ use super::shared::SharedHost;
 use super::state::{MirrorState, SiteStatus};
 use super::{usage_scan, web_keys};
 
+const LOG: &str = "cfgstore_server::host::mirrors";
+
 /// What the readers of a host may read. By default, that is nothing.
 #[derive(Debug, Default, PartialEq)]
-pub(crate) struct Rights {
+pub struct Rights {
     /// Whether no member has ever answered this host, so that these rights are a guess.
     pub is_assumed: bool,
     /// Whether the members report neither roles nor whether authentication is enabled.
@@ -57,7 +59,7 @@ pub(crate) struct Rights {
 
 impl Rights {
     /// Returns the roles of a rule, without those of sites that the members have not confirmed.
-    pub fn roles_of(&self, rule: &Rule) -> Vec<String> {
+    pub(crate) fn roles_of(&self, rule: &Rule) -> Vec<String> {
         let of_sites = rule
             .site_roles()
             .into_iter()
@@ -84,7 +86,7 @@ impl Rights {
     }
 
     /// Explains why a rule grants nothing, if one of its roles is unavailable.
-    pub fn refusal_of(&self, rule: &Rule) -> Option<String> {
+    pub(crate) fn refusal_of(&self, rule: &Rule) -> Option<String> {
         if rule.roles.is_empty() && self.roles_of(rule).is_empty() {
             if WebRole::find(&rule.site_roles()).is_some() {
                 return Some(format!(
@@ -113,17 +115,21 @@ pub(crate) fn key_ranges(ranges: Vec<ReadableRange>) -> KeyRanges {
 }
 
 /// The write side of all mirrors. The mirror thread owns it, and [lends](super::lender) it while it waits.
-pub(crate) struct Mirrors {
+pub struct Mirrors {
+    /// The mirror with every key that the host may read.
     pub main: MirrorWriter,
+    /// What the threads of the host share.
     pub host: Arc<SharedHost>,
+    /// The counters of the host.
     pub metrics: Arc<HostMetrics>,
+    /// The copies of linked environments on disk.
     pub saved: SavedCopies,
     /// The rights and keys that a member has given to the mirrors. `None` while no value may be published.
     pub applied_rights: Option<AppliedRights>,
     /// The last scan of the host's processes.
     usage_scan: Option<JoinHandle<()>>,
     /// Whether the rights or keys have changed since the last [`Mirrors::save`].
-    pub has_unsaved_rights: bool,
+    pub(crate) has_unsaved_rights: bool,
     rules: Vec<RuleMirror>,
     /// Why the mirror of a site's user is missing.
     site_error: Option<String>,
@@ -201,7 +207,7 @@ impl RuleMirror {
 
 impl Mirrors {
     /// Opens all mirrors, and removes those of rules that no longer exist.
-    pub fn open(host: &Arc<SharedHost>) -> Result<Mirrors, PublishError> {
+    pub(crate) fn open(host: &Arc<SharedHost>) -> Result<Mirrors, PublishError> {
         let layout = &host.layout;
         let live = host.state.get().main.live.clone();
         let main = MirrorWriter::open(
@@ -252,13 +258,13 @@ impl Mirrors {
         };
         mirrors.open_sites();
         if let Err(error) = cfgstore_link_values::UsageRecord::create_file(&layout.group.socket_dir) {
-            tracing::warn!(%error, "cannot create a file beside the socket, so `cfgctl env status` will not see this host's processes");
+            tracing::warn!(target: LOG, %error, "cannot create a file beside the socket, so `cfgctl env status` will not see this host's processes");
         }
         Ok(mirrors)
     }
 
     /// Follows the list of the sites' users. If this returns `true`, the caller must set the keys and rights again.
-    pub fn follow_sites(&mut self) -> bool {
+    pub(crate) fn follow_sites(&mut self) -> bool {
         let has_changed = self.host.rules.sites.refresh();
         if has_changed {
             self.host.news.send_replace(());
@@ -284,6 +290,7 @@ impl Mirrors {
         }
         if let Some(reason) = self.site_error.as_ref().filter(|_| !was_failing) {
             tracing::error!(
+                target: LOG,
                 reason,
                 "cannot open the mirror of a site's unix user; it will be retried"
             );
@@ -355,7 +362,7 @@ impl Mirrors {
     }
 
     /// Offers keys from the disk. If that was full, those that a mirror still has are newer, so they stay.
-    pub fn offer_saved_keys(&mut self, saved: &HostKeys) {
+    pub(crate) fn offer_saved_keys(&mut self, saved: &HostKeys) {
         self.offer_with(saved, |writer, granted| {
             let mut keys = BTreeMap::from_iter(granted);
             for (name, kept) in writer.offered_keys() {
@@ -397,7 +404,7 @@ impl Mirrors {
     }
 
     /// Publishes a full copy of `ranges`. Returns whether that succeeded for the main mirror.
-    pub fn publish_full(&mut self, origin: Origin, ranges: &KeyRanges, entries: &[Entry<'_>]) -> bool {
+    pub(crate) fn publish_full(&mut self, origin: Origin, ranges: &KeyRanges, entries: &[Entry<'_>]) -> bool {
         let began = Instant::now();
         self.metrics.known_revision.store(origin.revision, Relaxed);
         let steps = HostSteps::new(
@@ -477,7 +484,7 @@ impl Mirrors {
     }
 
     /// See [`MirrorWriter::heartbeat`]. The result is that of the main mirror.
-    pub fn heartbeat(&mut self, is_current: bool) -> bool {
+    pub(crate) fn heartbeat(&mut self, is_current: bool) -> bool {
         // This follows a changed mode. A directory that is missing has none.
         if let Some(may_read) = self
             .group_may_read
@@ -529,7 +536,7 @@ impl Mirrors {
     }
 
     /// Compares the host's processes with the mirror, in the background, unless the last scan still runs.
-    pub fn scan_usage(&mut self) {
+    pub(crate) fn scan_usage(&mut self) {
         if self.usage_scan.as_ref().is_some_and(|scan| !scan.is_finished()) {
             return;
         }
@@ -562,6 +569,6 @@ fn last_confirmed_boot_ms(writer: &MirrorWriter) -> Option<u64> {
 
 fn log_unremoved(result: Result<(), PublishError>) {
     if let Err(error) = result {
-        tracing::error!(%error, "cannot remove the mirror of a site's former unix user");
+        tracing::error!(target: LOG, %error, "cannot remove the mirror of a site's former unix user");
     }
 }

@@ -27,6 +27,8 @@ use super::shared::SharedHost;
 use super::state::HostState;
 use super::sync::{Exclusive, Watched};
 
+const LOG: &str = "cfgstore_server::host::releases";
+
 /// The time between two scans of the pages. Like the intervals below, it adds to the time until a withdrawal.
 const SCAN_INTERVAL: Duration = Duration::from_millis(100);
 /// The time between reports with failed or slow requests. It limits the load on the members when many hosts fail.
@@ -66,7 +68,7 @@ impl Releases {
         match Page::open(dir, options) {
             Ok(opened) => self.page.with(|page| *page = Some(opened)),
             Err(error) => {
-                tracing::warn!(%error, "the readers of this mirror cannot count their requests in releases")
+                tracing::warn!(target: LOG, %error, "the readers of this mirror cannot count their requests in releases")
             }
         }
     }
@@ -124,7 +126,8 @@ fn scan_all(state: &HostState) -> NewCounts {
     new_counts
 }
 
-pub(crate) fn counts_to_wire(counts: Counts) -> RequestCounts {
+/// Converts the counts of requests for a report.
+pub fn counts_to_wire(counts: Counts) -> RequestCounts {
     RequestCounts {
         requests: counts.requests,
         failed: counts.failed,

@@ -8,17 +8,18 @@ use std::sync::atomic::Ordering::Relaxed;
 use cfgstore_links::file::read_links_or_empty;
 use cfgstore_mirror::boot_ms;
 use cfgstore_proto::cfgstore::v1::{HostReport, LocalReaders, PoolReport, ReleaseCounts};
+use cfgstore_server_base::config::HostConfig;
+use cfgstore_server_base::start_error::StartError;
 use prost::Message;
 
 use super::mirror::Mirror;
 use super::pools;
 use super::rules::Rules;
-use crate::config::HostConfig;
-use crate::start_error::StartError;
 
 /// Limits on one report, which a member keeps in memory.
-pub(crate) const MAX_REPORT_BYTES: usize = 8 << 10;
-pub(crate) const MAX_REPORTED_POOLS: usize = 256;
+pub const MAX_REPORT_BYTES: usize = 8 << 10;
+/// The most pools that a host's report lists.
+pub const MAX_REPORTED_POOLS: usize = 256;
 
 /// Returns the name of this machine, or an empty string if it is unknown.
 pub fn host_name() -> String {
@@ -66,8 +67,10 @@ fn drop_responses(releases: &mut [ReleaseCounts]) -> bool {
 }
 
 /// The parts of a report that do not come from the mirror.
-pub(crate) struct HostIdentity {
+pub struct HostIdentity {
+    /// Distinguishes this run of the server from others.
     pub instance: u64,
+    /// Whether this member's machine has lost its address.
     pub has_moved: AtomicBool,
     /// Empty for an agent.
     member: String,
@@ -79,6 +82,7 @@ pub(crate) struct HostIdentity {
 }
 
 impl HostIdentity {
+    /// Determines how the host names itself in its reports.
     pub fn new(data_dir: &Path, node: Option<&cfgstore_join::Node>, member: &str) -> HostIdentity {
         HostIdentity {
             member: member.to_owned(),

@@ -2,16 +2,15 @@
 
 use std::time::Duration;
 
+use cfgstore_server_base::stop::Stop;
 use tonic::Status;
-
-use crate::stop::Stop;
 
 const LOG: &str = "cfgstore_server::service::session";
 
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Repeats the attempt until it succeeds or the server stops.
-pub(crate) async fn retry_until_stopped<F>(stop: &Stop, attempt: impl Fn() -> F) -> Result<(), Status>
+pub async fn retry_until_stopped<F>(stop: &Stop, attempt: impl Fn() -> F) -> Result<(), Status>
 where
     F: Future<Output = Result<(), Status>>,
 {

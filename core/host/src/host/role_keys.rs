@@ -8,7 +8,7 @@ use cfgstore_store::{Auth, Caller};
 pub(crate) const ANONYMOUS_ROLE: &str = "cfgstore:anonymous";
 
 /// Makes a caller anonymous if it is narrowed to the [`ANONYMOUS_ROLE`], a name that the store does not know.
-pub(crate) fn resolve_anonymous_role(auth: &Auth, caller: &mut Caller) {
+pub fn resolve_anonymous_role(auth: &Auth, caller: &mut Caller) {
     let names_role = caller
         .roles
         .as_ref()
@@ -21,12 +21,12 @@ pub(crate) fn resolve_anonymous_role(auth: &Auth, caller: &mut Caller) {
 }
 
 /// Returns the keys that a role may read, or `None` if it does not exist.
-pub(crate) fn keys_of_role(auth: &Auth, role: &str) -> Option<KeyRanges> {
+pub fn keys_of_role(auth: &Auth, role: &str) -> Option<KeyRanges> {
     keys_of_narrowed(auth, Caller::internal(), role)
 }
 
 /// Like [`keys_of_role`], within the rights of `caller`.
-pub(crate) fn keys_of_narrowed(auth: &Auth, mut caller: Caller, role: &str) -> Option<KeyRanges> {
+pub fn keys_of_narrowed(auth: &Auth, mut caller: Caller, role: &str) -> Option<KeyRanges> {
     caller.roles = Some(vec![role.to_owned()]);
     resolve_anonymous_role(auth, &mut caller);
     Some(KeyRanges::from_pairs(

@@ -18,7 +18,7 @@ const MAX_SUBJECT_BYTES: usize = 100;
 const SYNTAX_HINT: &str = "use user:NAME=ROLES, group:NAME=ROLES or pool:NAME@USER=ROLES";
 
 /// An access rule, or the rule of a [site's user](super::site_users).
-pub(crate) struct Rule {
+pub struct Rule {
     /// The unix user, group or PHP pool to which the rule applies.
     pub subject: Subject,
     /// The subject's name in the change log and the audit log.
@@ -30,7 +30,7 @@ pub(crate) struct Rule {
 }
 
 impl Rule {
-    pub fn new(subject: Subject, name: String, roles: Vec<String>) -> Rule {
+    pub(crate) fn new(subject: Subject, name: String, roles: Vec<String>) -> Rule {
         Rule {
             subject,
             name,
@@ -39,21 +39,22 @@ impl Rule {
         }
     }
 
-    pub fn site_roles(&self) -> Vec<String> {
+    pub(crate) fn site_roles(&self) -> Vec<String> {
         self.site_roles.get().to_vec()
     }
 
-    pub fn set_site_roles(&self, roles: Vec<String>) {
+    pub(crate) fn set_site_roles(&self, roles: Vec<String>) {
         self.site_roles.set(roles.into());
     }
 
+    /// Returns the rule's own roles, followed by those of its sites.
     pub fn all_roles(&self) -> Vec<String> {
         [&self.roles[..], &self.site_roles.get()].concat()
     }
 
     /// Returns a future that completes when the rule loses one of its site roles. A role that the rule gains after this
     /// call and then loses again also counts.
-    pub fn wait_for_role_loss(&self) -> impl Future<Output = ()> + Send + use<> {
+    pub(crate) fn wait_for_role_loss(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut changes = self.site_roles.watch();
         let mut known = changes.get();
         async move {
@@ -70,7 +71,7 @@ impl Rule {
     }
 
     /// Parses `SUBJECT=ROLE,…`.
-    pub fn parse(text: &str) -> Result<Rule, String> {
+    pub(crate) fn parse(text: &str) -> Result<Rule, String> {
         let (subject, roles) = text.split_once('=').ok_or(SYNTAX_HINT)?;
         let (subject, name) = parse_subject(subject)?;
         // Refuse root (user id 0) and the server's own user, who can read all files despite any rule.
@@ -91,7 +92,7 @@ impl Rule {
     }
 
     /// Returns the unix user or group that gets access to the rule's files.
-    pub fn grantee(&self) -> Grantee {
+    pub(crate) fn grantee(&self) -> Grantee {
         match self.subject {
             Subject::Pool { uid, .. } | Subject::User(uid) => Grantee::User(uid),
             Subject::Group(gid) => Grantee::Group(gid),

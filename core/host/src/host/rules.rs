@@ -8,21 +8,21 @@ use std::sync::Arc;
 use cfgstore_client::host::{HostPaths, Process, Subject};
 use cfgstore_mirror::acl::{self, Grantee};
 use cfgstore_os::effective_user_id;
+use cfgstore_server_base::config::HostConfig;
+use cfgstore_server_base::start_error::StartError;
 
 use super::rule::{Rule, confirmed_name};
 use super::site_users::SiteAccess;
-use crate::config::HostConfig;
-use crate::start_error::StartError;
 
 /// Each rule has a mirror, which every write updates.
 const MAX_RULES: usize = 64;
 
 /// Explains to a process why it is refused.
-pub(crate) const NO_RULE: &str = "cfgstore: no --local-access rule applies to this process";
+pub const NO_RULE: &str = "cfgstore: no --local-access rule applies to this process";
 
 /// What a process on the host's socket may do without credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum LocalAccess {
+pub enum LocalAccess {
     /// It runs as root or as the server's user, and has the server's permissions.
     Owner,
     /// It has the roles of a rule.
@@ -36,8 +36,9 @@ pub(crate) enum LocalAccess {
 
 /// All rules of a host. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct Rules {
+pub struct Rules {
     fixed: Arc<[Arc<Rule>]>,
+    /// What the users of linked sites may read.
     pub sites: Arc<SiteAccess>,
 }
 
@@ -96,6 +97,7 @@ impl Rules {
         self.fixed.is_empty()
     }
 
+    /// Returns the configured rules, without those for the users of sites.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Rule>> {
         self.fixed.iter()
     }
@@ -122,7 +124,7 @@ impl Rules {
 
     /// Lets the subjects of all rules connect to `socket` and follow the links to their mirrors. The subjects
     /// of removed rules lose that access.
-    pub fn open_paths(&self, data_dir: &Path, socket: &Path) -> Result<(), StartError> {
+    pub(crate) fn open_paths(&self, data_dir: &Path, socket: &Path) -> Result<(), StartError> {
         let socket_dir = socket.with_file_name(".");
         let failed = |path: &Path, error| StartError::io("set the access control list of", path, error);
         let former = self.former_grantees(&HostPaths::new(data_dir));
@@ -164,7 +166,7 @@ impl Rules {
     }
 
     /// Returns the access of a socket's peer, given as a process and its id.
-    pub async fn access_of(&self, peer: Option<(Process, i32)>) -> LocalAccess {
+    pub(crate) async fn access_of(&self, peer: Option<(Process, i32)>) -> LocalAccess {
         let Some((mut process, pid)) = peer else {
             return LocalAccess::Refused;
         };

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cfgstore_proto::cfgstore::v1::local_reader::Kind as ReaderKind;
+use cfgstore_server_base::config::HostConfig;
 use tokio::sync::{Notify, watch};
 
 use super::layout::MirrorLayout;
@@ -11,24 +12,28 @@ use super::readers::Accounts;
 use super::rules::Rules;
 use super::state::HostState;
 use super::sync::Published;
-use crate::config::HostConfig;
 
-pub(crate) struct SharedHost {
-    pub layout: MirrorLayout,
+/// The settings, state and counters that the threads of a host share.
+pub struct SharedHost {
+    pub(crate) layout: MirrorLayout,
+    /// The rules for local processes.
     pub rules: Rules,
+    /// Everything that changes.
     pub state: Published<HostState>,
+    /// The counters of the host.
     pub metrics: Arc<HostMetrics>,
     /// Signals that the members should get a report before the next regular one.
-    pub news: watch::Sender<()>,
+    pub(crate) news: watch::Sender<()>,
     /// Signals each new value of [`HostState::release_counts`].
-    pub releases_counted: watch::Sender<()>,
+    pub(crate) releases_counted: watch::Sender<()>,
     /// Signals that a mirror has its first PHP worker.
-    pub first_worker: Notify,
+    pub(crate) first_worker: Notify,
     /// Signals that a reader may wait for the newest revision.
     pub hurry: Arc<Notify>,
 }
 
 impl SharedHost {
+    /// Creates a host that has published nothing yet.
     pub fn new(config: &HostConfig, rules: &Rules) -> Arc<SharedHost> {
         Arc::new(SharedHost {
             layout: MirrorLayout::new(config, !rules.is_empty()),

@@ -23,20 +23,22 @@ use cfgstore_links::site_users::SiteUsers;
 use cfgstore_links::web_users::{self, WebUser};
 use cfgstore_links::{Link, file};
 use cfgstore_mirror::acl::{self, Grantee};
+use cfgstore_server_base::config::HostConfig;
 use cfgstore_store::{SiteRole, WebRole};
 use tokio::sync::watch;
 
 use super::rule::Rule;
 use super::state::HostState;
 use super::sync::{Exclusive, Published};
-use crate::config::HostConfig;
+
+const LOG: &str = "cfgstore_server::host::site_users";
 
 /// The permissions that connecting to a unix socket needs.
 const CONNECT_PERMISSIONS: u16 = acl::READ | acl::WRITE;
 
 /// The roles and file permissions of the sites' users on this host.
 #[derive(Debug)]
-pub(crate) struct SiteAccess {
+pub struct SiteAccess {
     paths: HostPaths,
     socket: PathBuf,
     links_file: PathBuf,
@@ -53,7 +55,7 @@ pub(crate) struct SiteAccess {
 }
 
 #[derive(Clone, Default)]
-pub(crate) struct SiteState {
+pub struct SiteState {
     admissions: Arc<Admissions>,
     /// The rules of the listed users that have no access rule, by user id. When a user is removed, its rule stays,
     /// without roles. Otherwise, a connection that still waits in the socket's queue would match no rule, and would get
@@ -130,7 +132,7 @@ impl Admissions {
 }
 
 impl SiteAccess {
-    pub fn load(config: &HostConfig, access_rules: Arc<[Arc<Rule>]>) -> SiteAccess {
+    pub(crate) fn load(config: &HostConfig, access_rules: Arc<[Arc<Rule>]>) -> SiteAccess {
         let paths = config.paths();
         // Each admitted user has a symlink to its mirror. So the existing symlinks show which users the previous server
         // has admitted, and whose access may have to be revoked.
@@ -165,7 +167,7 @@ impl SiteAccess {
     }
 
     /// Notes whether the main mirror admits the server's group.
-    pub fn set_group_admitted(&self, is_admitted: bool) {
+    pub(crate) fn set_group_admitted(&self, is_admitted: bool) {
         if self.state().is_group_admitted != is_admitted {
             self.update(|state| state.is_group_admitted = is_admitted);
         }
@@ -265,7 +267,7 @@ impl SiteAccess {
 
     /// Lets the listed users reach their mirrors and the host's socket, which may still have a temporary name. Users
     /// that have left the list lose that access, unless an access rule names them.
-    pub fn update_acls(&self, socket: &Path) {
+    pub(crate) fn update_acls(&self, socket: &Path) {
         self.acl_turn.with(|()| self.rewrite_acls(socket));
     }
 
@@ -323,7 +325,7 @@ impl SiteAccess {
 
     /// Returns the site user's rule for a process to which no access rule applies. It returns `None` if the user was
     /// never listed, or if the process has the wider rights of the server's group.
-    pub fn rule_for_process(&self, process: &Process) -> Option<Arc<Rule>> {
+    pub(crate) fn rule_for_process(&self, process: &Process) -> Option<Arc<Rule>> {
         let state = self.state();
         let rule = state.rules.get(&process.uid)?;
         let is_in_group = self.admits_all_users
@@ -336,12 +338,12 @@ impl SiteAccess {
         Some(rule.clone())
     }
 
-    pub fn has_user(&self, uid: u32) -> bool {
+    pub(crate) fn has_user(&self, uid: u32) -> bool {
         self.state().admitted.contains(&uid)
     }
 
     /// Returns the group of the host's socket, once that is bound.
-    pub fn socket_group(&self) -> Option<u32> {
+    pub(crate) fn socket_group(&self) -> Option<u32> {
         self.state().socket_group
     }
 
@@ -376,6 +378,7 @@ fn log_new_error(known: &Option<String>, new: &Option<String>) {
         && known != new
     {
         tracing::error!(
+            target: LOG,
             reason,
             "the unix users of linked sites may lack their access; it will be retried"
         );

@@ -25,62 +25,62 @@ use super::usage_scan::ScannedValues;
 
 /// The fields are grouped by who writes them.
 #[derive(Clone, Default)]
-pub(crate) struct HostState {
+pub struct HostState {
     // The mirror thread.
     pub main: Arc<MirrorState>,
     /// The open mirrors of the rules.
-    pub rule_mirrors: Vec<Arc<MirrorState>>,
+    pub(crate) rule_mirrors: Vec<Arc<MirrorState>>,
     /// The unix users of sites.
     pub sites: Arc<SiteState>,
     /// How far the mirrors follow the list of those users.
-    pub site_status: SiteStatus,
+    pub(crate) site_status: SiteStatus,
     /// A role that an access rule names and that this host lacks. It is empty if there is none.
     pub missing_role: String,
     /// The variables to which this host gives other values than the store.
     pub overrides: Vec<HostOverride>,
     /// The environments whose keys the host offers to any of its programs. `None` until the grants are known.
-    pub offered_keys: Option<Arc<BTreeSet<String>>>,
+    pub(crate) offered_keys: Option<Arc<BTreeSet<String>>>,
 
     // The mirror thread of an agent.
     /// The rights that the mirrors follow, unless no member has ever responded.
-    pub agent_rights: Option<Arc<Rights>>,
+    pub(crate) agent_rights: Option<Arc<Rights>>,
     /// The agent's last copy has all that was published before this time.
-    pub last_copy_complete_at: Option<Instant>,
+    pub(crate) last_copy_complete_at: Option<Instant>,
     /// Whether the last attempt to save that copy or the data keys has failed.
-    pub fails_to_save_last_copy: bool,
+    pub(crate) fails_to_save_last_copy: bool,
 
     // The thread that saves the linked environments.
     /// The digests of each environment's saved copies.
-    pub saved_digests: Arc<BTreeMap<Name, BTreeSet<u64>>>,
+    pub(crate) saved_digests: Arc<BTreeMap<Name, BTreeSet<u64>>>,
     /// The values that a restore from a backup has replaced, for each environment in which the store still lacks some.
-    pub displaced: BTreeMap<Name, Arc<DiskCopy>>,
+    pub(crate) displaced: BTreeMap<Name, Arc<DiskCopy>>,
     /// Whether the last attempt to save the linked environments has failed.
-    pub fails_to_save_copies: bool,
+    pub(crate) fails_to_save_copies: bool,
 
     // The scan of the host's processes.
     /// Which values the processes run with. `None` before the first scan.
     pub usage: Option<Arc<Usage>>,
     /// The values with which that scan has compared them.
-    pub scanned_values: Arc<ScannedValues>,
+    pub(crate) scanned_values: Arc<ScannedValues>,
     /// The environments that PHP pools select with the setting `cfgstore.environment`, instead of through a link.
-    pub pool_environments: Arc<BTreeSet<Name>>,
+    pub(crate) pool_environments: Arc<BTreeSet<Name>>,
 
     // The scans of what PHP's workers count.
     /// The requests of all pools in the last steps.
     pub traffic: Option<Arc<Traffic>>,
     /// The requests in the running releases.
-    pub release_counts: Arc<[ReleaseCounts]>,
-    pub decryption: Decryption,
-    pub accounts: Arc<Accounts>,
+    pub(crate) release_counts: Arc<[ReleaseCounts]>,
+    pub(crate) decryption: Decryption,
+    pub(crate) accounts: Arc<Accounts>,
 }
 
 /// One mirror's part of the [`HostState`].
 #[derive(Clone, Default)]
-pub(crate) struct MirrorState {
+pub struct MirrorState {
     /// The main mirror has none.
     pub rule: Option<Arc<Rule>>,
     /// This also identifies the mirror, because a user who is removed and listed again gets a new one for its rule.
-    pub live: Arc<LiveMirror>,
+    pub(crate) live: Arc<LiveMirror>,
     /// `None` until the directory has been created. The path can change if the directory is removed.
     pub directory: Option<PathBuf>,
     /// Why the readers of a rule's mirror may read nothing.
@@ -100,16 +100,16 @@ pub(crate) struct SiteStatus {
 
 impl HostState {
     /// Returns the mirrors of the rules, and then the main one.
-    pub fn mirrors(&self) -> impl Iterator<Item = &Arc<MirrorState>> {
+    pub(crate) fn mirrors(&self) -> impl Iterator<Item = &Arc<MirrorState>> {
         self.rule_mirrors.iter().chain([&self.main])
     }
 
-    pub fn mirror_of_rule(&self, rule: &Rule) -> Option<&Arc<MirrorState>> {
+    pub(crate) fn mirror_of_rule(&self, rule: &Rule) -> Option<&Arc<MirrorState>> {
         self.mirrors().find(|mirror| mirror.rule.as_deref() == Some(rule))
     }
 
     /// Returns `None` for a rule's mirror that is not listed yet, or has been removed.
-    pub fn mirror_mut(&mut self, live: &Arc<LiveMirror>) -> Option<&mut MirrorState> {
+    pub(crate) fn mirror_mut(&mut self, live: &Arc<LiveMirror>) -> Option<&mut MirrorState> {
         let mut mirrors = self.rule_mirrors.iter_mut().chain([&mut self.main]);
         mirrors
             .find(|mirror| Arc::ptr_eq(&mirror.live, live))
@@ -117,7 +117,7 @@ impl HostState {
     }
 
     /// Replaces the list of the rules' mirrors. Those that were listed already keep their state.
-    pub fn list_rule_mirrors(&mut self, open: impl Iterator<Item = MirrorState>) {
+    pub(crate) fn list_rule_mirrors(&mut self, open: impl Iterator<Item = MirrorState>) {
         let known_or_new = |new: MirrorState| {
             let known = self.mirrors().find(|known| Arc::ptr_eq(&known.live, &new.live));
             known.cloned().unwrap_or_else(|| Arc::new(new))
@@ -131,17 +131,17 @@ impl HostState {
     }
 
     /// Returns whether any mirror cannot be published.
-    pub fn fails_to_publish(&self) -> bool {
+    pub(crate) fn fails_to_publish(&self) -> bool {
         self.progress().any(|mirror| mirror.publish_failed)
     }
 
     /// Returns whether a reboot could bring back older values, or none.
-    pub fn fails_to_save(&self) -> bool {
+    pub(crate) fn fails_to_save(&self) -> bool {
         self.fails_to_save_last_copy || self.fails_to_save_copies
     }
 
     /// Returns whether the host has no keys for an environment's secrets, or does not know its grants yet.
-    pub fn lacks_keys(&self, name: &Name) -> bool {
+    pub(crate) fn lacks_keys(&self, name: &Name) -> bool {
         self.offered_keys
             .as_ref()
             .is_none_or(|offered| !offered.contains(name.as_str()))

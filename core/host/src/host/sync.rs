@@ -24,7 +24,7 @@ thread_local! {
 
 /// An immutable value that any thread may replace. Clones share it.
 #[derive(Clone, Default)]
-pub(crate) struct Published<T>(Arc<ArcSwap<T>>);
+pub struct Published<T>(Arc<ArcSwap<T>>);
 
 impl<T: Clone> Published<T> {
     /// Returns the present value, which later updates leave alone.
@@ -55,13 +55,15 @@ impl<T> fmt::Debug for Published<T> {
 
 /// A value that is cheap to copy, and whose changes wake its [`Watcher`]s. Clones share it.
 #[derive(Clone, Default)]
-pub(crate) struct Watched<T>(watch::Sender<T>);
+pub struct Watched<T>(watch::Sender<T>);
 
 impl<T: Clone> Watched<T> {
+    /// Starts with `value` and no watchers.
     pub fn new(value: T) -> Watched<T> {
         Watched(watch::Sender::new(value))
     }
 
+    /// Returns a copy of the current value.
     pub fn get(&self) -> T {
         check_no_lock_is_held();
         self.0.borrow().clone()
@@ -73,7 +75,7 @@ impl<T: Clone> Watched<T> {
         self.0.send_replace(value);
     }
 
-    pub fn set_if_changed(&self, value: T)
+    pub(crate) fn set_if_changed(&self, value: T)
     where
         T: PartialEq,
     {
@@ -118,7 +120,7 @@ impl<T: Clone> Watched<T> {
 /// Follows a [`Watched`] value, or a channel of another crate. It skips the values that were replaced before it looked.
 /// Waiting is cancel-safe, and gives `None` once nobody can set the value any more.
 #[derive(Clone)]
-pub(crate) struct Watcher<T>(watch::Receiver<T>);
+pub struct Watcher<T>(watch::Receiver<T>);
 
 impl<T> From<watch::Receiver<T>> for Watcher<T> {
     fn from(receiver: watch::Receiver<T>) -> Watcher<T> {
@@ -134,7 +136,7 @@ impl<T: Clone> Watcher<T> {
     }
 
     /// Returns the present value, and marks it as seen.
-    pub fn see(&mut self) -> T {
+    pub(crate) fn see(&mut self) -> T {
         check_no_lock_is_held();
         self.0.borrow_and_update().clone()
     }
@@ -156,7 +158,7 @@ impl<T: Clone> Watcher<T> {
     }
 
     /// Waits until the value meets a condition, which the present one may do already.
-    pub async fn wait_until(&mut self, mut is_met: impl FnMut(&T) -> bool) -> Option<()> {
+    pub(crate) async fn wait_until(&mut self, mut is_met: impl FnMut(&T) -> bool) -> Option<()> {
         while !is_met(&self.see()) {
             self.changed().await?;
         }

@@ -12,9 +12,8 @@ use cfgstore_client::environment::Name;
 use cfgstore_link_values::wording::{CURRENT, OUTDATED, UNKNOWN, is_warning, state_of};
 use cfgstore_link_values::{Cause, Laggard, Remark, new_laggard};
 use cfgstore_proto::cfgstore::v1::{EnvironmentUsage, HostUsage};
+use cfgstore_server_base::metrics::{Samples, catalog};
 use prost::Message;
-
-use crate::metrics::{Samples, catalog};
 
 /// The most bytes that the scan's result may take in a host's report.
 const MAX_REPORT_BYTES: usize = 3 << 10;
@@ -24,7 +23,7 @@ const MAX_LAGGARDS: usize = 16;
 const MAX_REMARKS: usize = 8;
 
 /// A scan's result, cut to the size of a report.
-pub(crate) struct Usage {
+pub struct Usage {
     began: Instant,
     report: HostUsage,
     counts: Vec<ProcessCount>,
@@ -51,7 +50,7 @@ struct ProcessCount {
 }
 
 impl Usage {
-    pub fn new(began: Instant, scan: ScanResult) -> Usage {
+    pub(crate) fn new(began: Instant, scan: ScanResult) -> Usage {
         let counts = count_processes(&scan.environments);
 
         // The remarks get only the room that everything else leaves.
@@ -71,6 +70,7 @@ impl Usage {
         }
     }
 
+    /// Returns the result for the members, with its present age.
     pub fn report(&self) -> HostUsage {
         HostUsage {
             age_ms: self.began.elapsed().as_millis() as u64,
@@ -78,10 +78,12 @@ impl Usage {
         }
     }
 
+    /// Returns the result without what changes all the time.
     pub fn summary(&self) -> UsageSummary {
         summarize_usage(&self.report)
     }
 
+    /// Adds the number of processes for each environment and state.
     pub fn collect(&self, samples: &mut Samples) {
         for count in &self.counts {
             let labels = [count.environment.as_str(), count.state];
@@ -115,10 +117,11 @@ fn count_processes(environments: &[ScannedEnvironment]) -> Vec<ProcessCount> {
 
 /// A summary of a report, for detecting changes that the members should learn of before the next regular report. It
 /// omits the counts of processes, which change all the time.
-pub(crate) type UsageSummary = Vec<EnvironmentSummary>;
+pub type UsageSummary = Vec<EnvironmentSummary>;
 
+/// One environment's part of a [`UsageSummary`].
 #[derive(PartialEq)]
-pub(crate) struct EnvironmentSummary {
+pub struct EnvironmentSummary {
     /// The hash of the environment's name.
     tag: u32,
     /// The hash of its values on this host.
@@ -127,7 +130,8 @@ pub(crate) struct EnvironmentSummary {
     causes_and_kinds: Vec<i32>,
 }
 
-pub(crate) fn summarize_usage(usage: &HostUsage) -> UsageSummary {
+/// Reduces a report to its [`UsageSummary`].
+pub fn summarize_usage(usage: &HostUsage) -> UsageSummary {
     let summarize_environment = |environment: &EnvironmentUsage| {
         let causes = environment.laggards.iter().map(|laggard| laggard.cause);
         let kinds = environment.remarks.iter().map(|remark| -remark.kind);

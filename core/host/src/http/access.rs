@@ -5,6 +5,7 @@
 
 use std::net::IpAddr;
 
+use cfgstore_server_base::config::{HostConfig, host_of, without_port};
 use tonic::body::Body;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::codegen::http::{
@@ -12,7 +13,6 @@ use tonic::codegen::http::{
 };
 
 use super::response;
-use crate::config::{HostConfig, host_of, without_port};
 use crate::net::caller::Peer;
 use crate::rpc::NATIVE_HEADER;
 

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use cfgstore_gateway::{Gateway, Reservation, Resources, metadata_of};
+use cfgstore_server_base::workers::Workers;
 use futures_util::future::BoxFuture;
 use tonic::codegen::http::request;
 use tonic::{Request, Status};
@@ -12,10 +13,9 @@ use crate::grpc::{self, credentials};
 use crate::net::caller::Peer;
 use crate::role::Role;
 use crate::rpc::Rpc;
-use crate::workers::Workers;
 
 /// The paths that need no token, because the body of their request has the credentials.
-pub(crate) const LOGIN_PATHS: [&str; 2] = ["/v3/auth/authenticate", "/v3/invitations/accept"];
+pub const LOGIN_PATHS: [&str; 2] = ["/v3/auth/authenticate", "/v3/invitations/accept"];
 
 /// Maximum size of a JSON message at an agent, which does not know the limit of its members. It is far below the
 /// agent's limit for gRPC, because a conversion needs many times the size of its input in memory.
@@ -64,6 +64,6 @@ impl Resources for ServerResources {
 }
 
 /// Returns whether a request is a login or has a token, valid or not.
-pub(crate) fn has_credentials(head: &request::Parts) -> bool {
+pub fn has_credentials(head: &request::Parts) -> bool {
     LOGIN_PATHS.contains(&head.uri.path()) || credentials::token(&metadata_of(&head.headers)).is_some()
 }

@@ -1,10 +1,10 @@
 //! An agent's answers to `/health`, `/livez` and `/readyz`, and the format of `/health`, which is etcd's.
 
+use cfgstore_server_base::metrics::health::HealthEndpoint;
 use tonic::body::Body;
 use tonic::codegen::http::{Response, StatusCode};
 
 use super::response::{text, with_type};
-use crate::metrics::health::HealthEndpoint;
 use crate::probe::Probe;
 use crate::role::AgentRole;
 
@@ -26,7 +26,7 @@ pub(super) fn respond_for_agent(probe: Probe, agent: &dyn AgentRole) -> Response
 }
 
 /// Returns the response of `/health`, which reports a failure if there is a fault.
-pub(crate) fn health_response(fault: Option<&str>) -> Response<Body> {
+pub fn health_response(fault: Option<&str>) -> Response<Body> {
     match fault {
         None => {
             let body = r#"{"health":"true","reason":""}"#;

@@ -3,17 +3,17 @@
 //! Only root and the server's user may make them, on the host's socket. They are passed to the [`Supervisor`], the
 //! program that runs this server.
 
+use cfgstore_server_base::audit::Event;
+use cfgstore_server_base::errors;
+use cfgstore_server_base::supervisor::{LocalCall, Supervisor};
 use http_body_util::{BodyExt, Limited};
 use tokio::sync::oneshot;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::request::Parts;
 
-use crate::audit::Event;
-use crate::errors;
 use crate::host::rules::LocalAccess;
 use crate::net::caller::{self, Peer};
-use crate::supervisor::{LocalCall, Supervisor};
 
 pub(super) const PREFIX: &str = "/v3/local/";
 const MAX_BODY_BYTES: usize = 64 << 10;

@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use bytes::Bytes;
+use cfgstore_server_base::metrics::Registry;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use http_body_util::Full;
@@ -13,7 +14,6 @@ use tonic::codegen::http::{HeaderMap, HeaderValue, Response, StatusCode, request
 
 use super::response::text;
 use crate::host::rules::LocalAccess;
-use crate::metrics::Registry;
 use crate::net::caller::Peer;
 
 const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";

@@ -4,8 +4,8 @@
 //! and status codes match etcd.
 
 mod access;
-pub(crate) mod gateway;
-pub(crate) mod health;
+pub mod gateway;
+pub mod health;
 mod local;
 mod metrics;
 mod vars;
@@ -47,7 +47,7 @@ pub(crate) fn too_many_connections() -> Response<Body> {
 
 /// Returns the response for a request beyond the stream limit of its address.
 pub(crate) fn too_many_streams(headers: &HeaderMap) -> Response<Body> {
-    let status = crate::errors::too_many_requests();
+    let status = cfgstore_server_base::errors::too_many_requests();
     match grpc::is_grpc(headers) {
         true => status.into_http(),
         false => text(StatusCode::TOO_MANY_REQUESTS, format!("{}\n", status.message())),

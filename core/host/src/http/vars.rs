@@ -1,9 +1,8 @@
 //! The endpoints `/version` and `/debug/vars`.
 
 use cfgstore_replica::Member;
+use cfgstore_server_base::config::ETCD_API_VERSION;
 use serde_json::json;
-
-use crate::config::ETCD_API_VERSION;
 
 /// The body of `/version`.
 pub(super) fn version() -> String {

@@ -12,6 +12,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cfgstore_server_base::config::{HostConfig, ListenAddress};
+use cfgstore_server_base::start_error::StartError;
 use cfgstore_tls::Alpn;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
@@ -24,19 +26,18 @@ use tokio::time::{sleep, timeout};
 use tonic::body::Body;
 
 use super::{Host, Listener, Socket, SocketContext};
-use crate::config::{HostConfig, ListenAddress};
 use crate::host::rules::Rules;
 use crate::http::{self, HttpService};
-use crate::net::LINGER;
 use crate::net::authority::Protocol;
 use crate::net::connection::Connection;
 use crate::net::dropped::{DropCause, DroppedConnections};
-use crate::net::http2;
 use crate::net::per_address::AddressLimits;
 use crate::net::port::Port;
 use crate::net::slots::ConnectionSlots;
+use crate::net::{LINGER, http2};
 use crate::role::Role;
-use crate::start_error::StartError;
+
+const LOG: &str = "cfgstore_server::listeners::accept";
 
 /// The frames for an HTTP/2 client that gets no slot: empty SETTINGS, then GOAWAY with REFUSED_STREAM and
 /// last stream id 0.
@@ -181,14 +182,14 @@ async fn dispatch(
             )
             .await
             {
-                tracing::debug!(%error, "a connection over HTTP/2 ended");
+                tracing::debug!(target: LOG, %error, "a connection over HTTP/2 ended");
             }
         }
         (Protocol::Http1, _, Some(service)) => {
             serve_http1(connection, service, head_timeout, role, &entrance.dropped).await;
         }
         (Protocol::Http2, false, _) | (Protocol::Http1, _, None) => {
-            tracing::debug!(?protocol, "this socket does not serve the client's protocol");
+            tracing::debug!(target: LOG, ?protocol, "this socket does not serve the client's protocol");
         }
     }
 }
@@ -295,6 +296,6 @@ async fn serve_http1(
         }
     };
     if let Err(error) = ended {
-        tracing::debug!(%error, "a connection over HTTP/1 ended");
+        tracing::debug!(target: LOG, %error, "a connection over HTTP/1 ended");
     }
 }

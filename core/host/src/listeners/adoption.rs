@@ -26,6 +26,8 @@ use crate::host::handover::{Handover, HeldLock};
 use crate::host::rules::{LocalAccess, Rules};
 use crate::net::caller::Peer;
 
+const LOG: &str = "cfgstore_server::listeners::adoption";
+
 /// The time between two checks of a holder's file lock, and between two attempts.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A lock is given up after this many refusals. A host that has just changed its role may be refused for a moment.
@@ -60,7 +62,7 @@ pub(super) async fn adopt_lock(
             if refusals == MAX_REFUSALS {
                 let lock = lock.name.escape_ascii();
                 let reason = status.message();
-                tracing::warn!(%lock, reason, "cannot take over a lock; it ends with its lease");
+                tracing::warn!(target: LOG, %lock, reason, "cannot take over a lock; it ends with its lease");
                 break;
             }
             tokio::select! {
@@ -120,7 +122,7 @@ async fn hold_lock(
             message = responses.message() => match message?.and_then(|message| message.response) {
                 Some(Response::Acquired(held)) if held.cluster_id == lock.cluster_id => is_held = true,
                 // The server no longer renews the lease, so `adopt_lock` tries again unless it is stopping.
-                Some(Response::Detached(_)) => return Err(crate::errors::stopped()),
+                Some(Response::Detached(_)) => return Err(cfgstore_server_base::errors::stopped()),
                 // The lock was released or lost, or it belongs to another store.
                 _ => return Ok(()),
             },

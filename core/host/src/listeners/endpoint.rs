@@ -14,11 +14,12 @@ use crate::role::Role;
 use crate::{grpc, rpc};
 
 /// The services for either local or remote clients.
-pub(crate) struct Endpoint {
+pub struct Endpoint {
+    /// The server behind the services.
     pub role: Role,
-    pub grpc: Arc<grpc::Server>,
-    pub http: HttpService,
-    pub unsent: Arc<UnsentBytes>,
+    pub(crate) grpc: Arc<grpc::Server>,
+    pub(crate) http: HttpService,
+    pub(crate) unsent: Arc<UnsentBytes>,
 }
 
 impl Responder for Endpoint {
@@ -46,6 +47,7 @@ impl Responder for Endpoint {
 }
 
 impl Endpoint {
+    /// Creates the services around a gRPC server.
     pub fn new(role: &Role, grpc: Arc<grpc::Server>) -> Arc<Endpoint> {
         Arc::new(Endpoint {
             role: role.clone(),

@@ -16,11 +16,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cfgstore_server_base::config::{HostConfig, ListenAddress};
+use cfgstore_server_base::start_error::StartError;
 use cfgstore_tls::ServerTls;
 use futures_util::future::BoxFuture;
 use tokio::task::JoinSet;
 
-use crate::config::{HostConfig, ListenAddress};
 use crate::discovery::HostServices;
 use crate::host::handover::Handover;
 use crate::host::mirror::Mirror;
@@ -32,11 +33,11 @@ use crate::net::per_address::AddressLimits;
 use crate::net::port::Port;
 use crate::net::slots::ConnectionSlots;
 use crate::role::Role;
-use crate::start_error::StartError;
 use accept::Http;
-pub(crate) use endpoint::Endpoint;
-pub(crate) use socket::SocketContext;
-pub use socket::{Host, Socket, Stream};
+pub use endpoint::Endpoint;
+pub use socket::{Host, Socket, SocketContext, Stream};
+
+const LOG: &str = "cfgstore_server::listeners";
 
 /// A protocol with its own addresses.
 pub trait Listener: Send {
@@ -88,7 +89,7 @@ impl Urls {
 }
 
 /// Listeners that are bound, but do not serve yet.
-pub(crate) struct Listeners {
+pub struct Listeners {
     bound: Vec<(Box<dyn Listener>, Vec<Port>)>,
     /// Set if any of the sockets serves TLS.
     pub tls: Option<ServerTls>,
@@ -227,7 +228,7 @@ fn warn_of_locked_ports(role: &Role) {
     // A host that has joined a cluster is about to get its users.
     let is_open_soon = role.is_auth_enabled() == Some(true) || role.config().node.is_some();
     if let Some(warning) = role.config().users_warning(is_open_soon) {
-        tracing::warn!("{}", warning.message);
+        tracing::warn!(target: LOG, "{}", warning.message);
     }
 }
 
@@ -236,7 +237,7 @@ const LAST_RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The serving tasks. Dropping this aborts them and removes the unix socket files.
 #[derive(Default)]
-pub(crate) struct Serving {
+pub struct Serving {
     /// It is set while the server serves, and cleared by [`Serving::finish`].
     pub host: Option<Host>,
     /// The tasks that [`Serving::finish`] waits for.
@@ -271,7 +272,7 @@ impl Serving {
     pub async fn finish(&mut self, grace: Duration) {
         self.host = None;
         if tokio::time::timeout(grace, self.join_tasks()).await.is_err() {
-            tracing::info!("aborting the calls that are still open after the grace period");
+            tracing::info!(target: LOG, "aborting the calls that are still open after the grace period");
             self.tasks.shutdown().await;
         }
         // Wait briefly for the streams through which local processes hold locks. If a holder has just exited, its
@@ -283,7 +284,7 @@ impl Serving {
     async fn join_tasks(&mut self) {
         while let Some(ended) = self.tasks.join_next().await {
             if let Err(error) = ended {
-                tracing::warn!(%error, "a serving task panicked");
+                tracing::warn!(target: LOG, %error, "a serving task panicked");
             }
         }
     }

@@ -9,6 +9,8 @@ use std::sync::Arc;
 use cfgstore_discovery::{Discovery, PortAuthenticator};
 use cfgstore_gateway::Gateway;
 use cfgstore_mirror::Reader;
+use cfgstore_server_base::config::HostConfig;
+use cfgstore_server_base::metrics::Registry;
 use cfgstore_tls::ServerTls;
 use futures_util::FutureExt;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -18,13 +20,11 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::Endpoint;
-use crate::config::HostConfig;
 use crate::discovery::HostServices;
 use crate::grpc::Channel;
 use crate::host::mirror::Mirror;
 use crate::host::rules::Rules;
 use crate::http;
-use crate::metrics::Registry;
 use crate::net::caller::Peer;
 use crate::net::connection::Connection;
 use crate::net::dropped::{DropCause, DroppedConnections};
@@ -41,9 +41,12 @@ const MAX_BACKLOG: usize = 4_096;
 /// The member or agent that runs a listener.
 #[derive(Clone)]
 pub struct Host {
-    pub(crate) role: Role,
-    pub(crate) mirror: Mirror,
-    pub(crate) services: Arc<HostServices>,
+    /// The server behind the listeners.
+    pub role: Role,
+    /// The host's main mirror.
+    pub mirror: Mirror,
+    /// The host's service discovery and its callers.
+    pub services: Arc<HostServices>,
     /// The limits and services that all TCP ports share.
     pub(crate) remote: SocketContext,
 }
@@ -134,19 +137,20 @@ pub struct Socket {
 
 /// The settings, limits and services of one socket.
 #[derive(Clone)]
-pub(crate) struct SocketContext {
+pub struct SocketContext {
     /// Serves gRPC and HTTP.
-    pub endpoint: Arc<Endpoint>,
+    pub(crate) endpoint: Arc<Endpoint>,
     /// Limits the number of open connections.
-    pub slots: Arc<ConnectionSlots>,
+    pub(crate) slots: Arc<ConnectionSlots>,
     /// Limits the connections from one IP address.
     pub addresses: Arc<AddressLimits>,
     /// Counts the connections that end before their first request.
     pub dropped: Arc<DroppedConnections>,
     /// `None` if the socket does not serve TLS.
     pub tls: Option<ServerTls>,
+    /// Whether the socket accepts connections without TLS.
     pub serves_plain_text: bool,
-    pub is_loopback: bool,
+    pub(crate) is_loopback: bool,
     /// The rules for local processes, if this is the host's socket.
     pub rules: Option<Rules>,
 }
@@ -197,7 +201,7 @@ impl Socket {
 
     /// Accepts connections until the server stops, and runs `dispatch` in a task for each that is within the limit of
     /// its IP address. Returns once all these tasks have ended.
-    pub(crate) async fn accept<F: Future<Output = ()> + Send + 'static>(
+    pub async fn accept<F: Future<Output = ()> + Send + 'static>(
         self,
         mut dispatch: impl FnMut(Connection, Arc<SocketContext>) -> F,
     ) {

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
+use cfgstore_server_base::errors;
 use tonic::Status;
-
-use crate::errors;
 
 /// A handle to a budget. Clones share the same budget.
 #[derive(Clone, Debug)]
@@ -54,6 +53,7 @@ impl MemoryBudget {
     }
 
     /// Returns an empty share for a new call.
+    #[inline]
     pub fn share(&self, connection: Arc<ConnectionBytes>) -> Arc<Share> {
         Arc::new(Share {
             budget: self.clone(),

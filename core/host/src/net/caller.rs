@@ -1,17 +1,17 @@
 //! Extracts the caller's identity from a request.
 //!
-//! A [`Caller`] accompanies each command from the service into the log. [`crate::admission`] adds the
+//! A [`Caller`] accompanies each command from the service into the log. A member's `admission` adds the
 //! authenticated user to it.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
+use cfgstore_server_base::config::HostConfig;
+use cfgstore_server_base::errors::ClosedReason;
 use cfgstore_store::Caller;
 use tokio::sync::Semaphore;
 use tonic::codegen::http::{HeaderMap, HeaderName};
 
-use crate::config::HostConfig;
-use crate::errors::ClosedReason;
 use crate::host::handover::Handover;
 use crate::host::hold::Origin;
 use crate::host::rules::LocalAccess;
@@ -30,16 +30,16 @@ const MAX_COMMENT_BYTES: usize = 1_024;
 
 /// State shared by all calls on one connection.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Peer {
+pub struct Peer {
     /// The remote address, or the user id of a local process.
     pub address: Option<Arc<str>>,
     /// The common name of the client's verified certificate. Set only with `--client-cert-auth`.
     pub common_name: Option<Arc<str>>,
-    pub is_tls: bool,
+    pub(crate) is_tls: bool,
     /// Whether the client is on this host, at any of the unix sockets.
     pub is_unix: bool,
     /// Whether the connection arrived at a socket that is bound to a loopback address.
-    pub is_loopback_port: bool,
+    pub(crate) is_loopback_port: bool,
     /// Whether the client has reached a port without a verified certificate. It may still log in.
     pub is_anonymous: bool,
     /// The streams that the client's address may still open, or `None` without a limit.
@@ -49,7 +49,7 @@ pub(crate) struct Peer {
     /// Whether the client runs in the process that embeds this member.
     pub is_own_process: bool,
     /// Whether the server itself calls, to keep a lock of its predecessor.
-    pub is_adopter: bool,
+    pub(crate) is_adopter: bool,
     /// Size of the watch events that the client has not read yet.
     pub waiting: Arc<WaitingBytes>,
     /// Memory used by the connection's requests.
@@ -57,7 +57,7 @@ pub(crate) struct Peer {
     /// Memory used by the connection's large responses.
     pub responses: Arc<ConnectionBytes>,
     /// The pages of `/metrics` that the client has not read yet.
-    pub pages: UnreadPages,
+    pub(crate) pages: UnreadPages,
 }
 
 impl Peer {
@@ -96,7 +96,7 @@ impl Peer {
 
 /// The size of the queued watch events of one connection or one member.
 #[derive(Debug, Default)]
-pub(crate) struct WaitingBytes(pub AtomicUsize);
+pub struct WaitingBytes(pub AtomicUsize);
 
 pub(crate) const MAX_UNREAD_PAGES: usize = 4;
 
@@ -112,7 +112,7 @@ impl Default for UnreadPages {
 }
 
 /// Returns what is known about a caller before authentication.
-pub(crate) fn anonymous(headers: &HeaderMap, peer: &Peer) -> Caller {
+pub fn anonymous(headers: &HeaderMap, peer: &Peer) -> Caller {
     let header = |name, max_bytes| text(headers.get::<HeaderName>(name)?.as_bytes(), max_bytes);
     Caller {
         client: header(CLIENT_NAME, MAX_CLIENT_NAME_BYTES),
@@ -125,7 +125,7 @@ pub(crate) fn anonymous(headers: &HeaderMap, peer: &Peer) -> Caller {
 
 /// Reads a percent-encoded metadata value. An overlong value is ignored, because a truncated name could be
 /// mistaken for another client's.
-pub(crate) fn text(value: &[u8], max_bytes: usize) -> Option<String> {
+pub fn text(value: &[u8], max_bytes: usize) -> Option<String> {
     let decoded = percent_encoding::percent_decode(value).decode_utf8().ok()?;
     let fits = !decoded.is_empty() && decoded.len() <= max_bytes && !decoded.chars().any(char::is_control);
     fits.then(|| decoded.into_owned())

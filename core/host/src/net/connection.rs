@@ -9,13 +9,13 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use cfgstore_client::host::Process;
+use cfgstore_server_base::metrics::Traffic;
 use cfgstore_tls::{Alpn, ServerTls, Stream};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::Sleep;
 
 use crate::host::rules::Rules;
-use crate::metrics::Traffic;
 use crate::net::authority::{Filter, Protocol};
 use crate::net::caller::Peer;
 use crate::net::header_timeout::HeaderTimeout;
@@ -29,11 +29,11 @@ use crate::net::socket::{ReadHalf, Socket, WriteHalf};
 /// Size of each read while the `:authority` filter is active.
 const FILTERED_READ_BYTES: usize = 4_096;
 /// The first byte of a TLS handshake. No HTTP request starts with it.
-pub(crate) const TLS_HANDSHAKE: u8 = 0x16;
+pub const TLS_HANDSHAKE: u8 = 0x16;
 
 /// An accepted connection, with its slot and its per-connection state.
 #[derive(Debug)]
-pub(crate) struct Connection {
+pub struct Connection {
     socket: Socket,
     /// `None` once filtering is no longer needed, which is usually after the first request.
     filter: Option<Box<Filtered>>,
@@ -90,14 +90,14 @@ struct Filtered {
 }
 
 impl Connection {
-    pub fn tcp(stream: TcpStream, from: SocketAddr, slot: Slot) -> Connection {
+    pub(crate) fn tcp(stream: TcpStream, from: SocketAddr, slot: Slot) -> Connection {
         Connection {
             ip: Some(from.ip()),
             ..Connection::new(Socket::tcp(stream), Some(from.to_string().into()), slot)
         }
     }
 
-    pub fn unix(stream: LocalStream, slot: Slot) -> Connection {
+    pub(crate) fn unix(stream: LocalStream, slot: Slot) -> Connection {
         let user = stream.peer.map(|peer| format!("unix:uid={}", peer.uid()).into());
         let process = stream.peer_process();
         let mut connection = Connection::new(Socket::unix(stream), user, slot);
@@ -142,7 +142,7 @@ impl Connection {
     }
 
     /// Returns whether the bytes that [`Connection::protocol`] has read start a TLS handshake.
-    pub fn requests_tls(&self) -> bool {
+    pub(crate) fn requests_tls(&self) -> bool {
         self.filter
             .as_ref()
             .is_some_and(|filtered| filtered.passed.first() == Some(&TLS_HANDSHAKE))
@@ -150,7 +150,12 @@ impl Connection {
 
     /// Performs the TLS handshake, after which the protocol must be detected again. With `cert_auth`, the
     /// client's certificate names its user.
-    pub async fn start_tls(mut self, tls: &ServerTls, alpn: Alpn, cert_auth: bool) -> io::Result<Connection> {
+    pub(crate) async fn start_tls(
+        mut self,
+        tls: &ServerTls,
+        alpn: Alpn,
+        cert_auth: bool,
+    ) -> io::Result<Connection> {
         let read = self.filter.replace(Box::default()).unwrap_or_default().passed;
         let stream = tls.accept(self.socket.rewind(read)?, self.ip, alpn).await?;
         self.socket = secured(&mut self.peer, stream, cert_auth);
@@ -193,19 +198,19 @@ impl Connection {
 
     /// Limits the time for HTTP/2 headers. Must be called before the first read. Local processes are exempt,
     /// because a PHP worker may pause at any byte between two calls.
-    pub fn limit_header_time(&mut self, limit: Duration) {
+    pub(crate) fn limit_header_time(&mut self, limit: Duration) {
         self.socket.header_timeout = self.ip.map(|_| HeaderTimeout::new(limit));
     }
 
     /// Applies the host's rules to the process at the other end.
-    pub async fn identified(mut self, rules: Rules) -> Connection {
+    pub(crate) async fn identified(mut self, rules: Rules) -> Connection {
         self.peer.local = Some(rules.access_of(self.process.take()).await);
         self
     }
 
     /// Starts to count traffic and to batch writes. For HTTP/2, where many responses are ready at the same
     /// time.
-    pub fn batch_writes(mut self, traffic: Arc<Traffic>) -> Connection {
+    pub(crate) fn batch_writes(mut self, traffic: Arc<Traffic>) -> Connection {
         if let Some(writing) = self.socket.writing.take() {
             self.outgoing = Some(Outgoing::spawn(writing));
         }
@@ -223,12 +228,12 @@ impl Connection {
     }
 
     /// Starts to record when the client last sent something.
-    pub fn track_reads(&mut self) -> LastRead {
+    pub(crate) fn track_reads(&mut self) -> LastRead {
         self.last_read.insert(LastRead::now()).clone()
     }
 
     /// Starts to limit how much is read in each round of HTTP/2.
-    pub fn pace_reads(&mut self) -> ReadLimiter {
+    pub(crate) fn pace_reads(&mut self) -> ReadLimiter {
         self.pace.insert(ReadLimiter::default()).clone()
     }
 
@@ -237,6 +242,7 @@ impl Connection {
         self.peer.clone()
     }
 
+    /// Returns the slot that the connection occupies.
     pub fn slot(&self) -> &Arc<Slot> {
         &self.slot
     }

@@ -7,13 +7,15 @@ use std::sync::Mutex;
 use std::time::Instant;
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_server_base::metrics::{Collector, Samples, catalog};
 
-use crate::metrics::{Collector, Samples, catalog};
 use crate::net::per_address::LOG_INTERVAL;
+
+const LOG: &str = "cfgstore_server::net::dropped";
 
 /// Why a connection was not served.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum DropCause {
+pub enum DropCause {
     /// The handshake or the first request did not arrive in time.
     Timeout,
     /// The TLS handshake has failed.
@@ -60,7 +62,7 @@ impl DropCause {
 
 /// Counts the dropped connections of all client sockets of a process, for each [`DropCause`].
 #[derive(Debug, Default)]
-pub(crate) struct DroppedConnections([Mutex<DropCounter>; DropCause::ALL.len()]);
+pub struct DroppedConnections([Mutex<DropCounter>; DropCause::ALL.len()]);
 
 #[derive(Debug, Default)]
 struct DropCounter {
@@ -81,7 +83,7 @@ impl DroppedConnections {
         {
             counter.logged_at = Some(Instant::now());
             let host = from.map_or_else(|| "unix".to_owned(), |from| from.to_string());
-            tracing::warn!(host, total = counter.total, "{warning}");
+            tracing::warn!(target: LOG, host, total = counter.total, "{warning}");
         }
     }
 }

@@ -4,14 +4,13 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use cfgstore_server_base::framing::trailers;
 use futures_util::future::BoxFuture;
 use http_body::{Body, Frame, SizeHint};
 use tonic::Status;
 
-use crate::framing::trailers;
-
 /// Forwards a body until `interrupt` completes, and then ends with the status that it returned.
-pub(crate) struct Interruptible<B> {
+pub struct Interruptible<B> {
     /// `None` after the interruption.
     body: Option<B>,
     interrupt: Option<BoxFuture<'static, Status>>,
@@ -20,6 +19,7 @@ pub(crate) struct Interruptible<B> {
 }
 
 impl<B> Interruptible<B> {
+    /// Wraps a body, which ends with the status of `interrupt` if that completes first.
     pub fn new(body: B, interrupt: Option<BoxFuture<'static, Status>>) -> Interruptible<B> {
         Interruptible {
             body: Some(body),
@@ -122,7 +122,7 @@ mod tests {
             body: Some(Endless(2)),
             interrupt: Some(Box::pin(async move {
                 drop(interrupt.await);
-                crate::errors::no_leader()
+                cfgstore_server_base::errors::no_leader()
             })),
             ban: None,
         };

@@ -8,18 +8,20 @@ use std::time::Duration;
 use cfgstore_client::host::HostPaths;
 use cfgstore_common::IgnorePoison;
 use cfgstore_os::effective_user_id;
+use cfgstore_server_base::config::ListenAddress;
+use cfgstore_server_base::placed::{CHECK_INTERVAL, RecreateTimer, TrackedFile};
+use cfgstore_server_base::start_error::StartError;
 use rustix::net::sockopt;
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream, unix};
 use tokio::time::{Instant, timeout_at};
 
-use crate::config::ListenAddress;
 use crate::host::rules::Rules;
 use crate::net::connection::Connection;
 use crate::net::local_stream::LocalStream;
 use crate::net::slots::ConnectionSlots;
 use crate::net::socket_file::SocketFile;
-use crate::placed::{CHECK_INTERVAL, RecreateTimer, TrackedFile};
-use crate::start_error::StartError;
+
+const LOG: &str = "cfgstore_server::net::listen";
 
 /// Access to the socket allows changing the configuration, so only the owner and the group have it.
 const SOCKET_MODE: u32 = 0o660;
@@ -178,13 +180,13 @@ pub(super) fn listen_error(address: &ListenAddress, source: io::Error) -> StartE
 }
 
 /// A socket that accepts connections.
-pub(crate) enum Acceptor {
+pub enum Acceptor {
     Tcp(TcpListener),
     Unix(UnixAcceptor),
 }
 
 /// A unix socket that accepts connections.
-pub(crate) struct UnixAcceptor {
+pub struct UnixAcceptor {
     listening: Box<tokio::sync::Mutex<Listening>>,
     rules: Option<Rules>,
 }
@@ -224,12 +226,12 @@ impl Listening {
         let socket = self.binding.path.display();
         match self.binding.bind_again().await {
             Ok(listener) => {
-                tracing::warn!(%socket, "the socket was removed or replaced, and is bound again");
+                tracing::warn!(target: LOG, %socket, "the socket was removed or replaced, and is bound again");
                 (self.listener, self.is_failing) = (listener, false);
             }
             Err(_) if self.is_failing => {}
             Err(error) => {
-                tracing::error!(%socket, %error, "the socket was removed or replaced, and cannot be bound; it will be retried");
+                tracing::error!(target: LOG, %socket, %error, "the socket was removed or replaced, and cannot be bound; it will be retried");
                 self.is_failing = true;
             }
         }
@@ -294,7 +296,7 @@ where
             continue;
         }
         if !std::mem::replace(&mut is_failing, true) {
-            tracing::warn!(%error, "a connection could not be accepted; it will be retried");
+            tracing::warn!(target: LOG, %error, "a connection could not be accepted; it will be retried");
         }
         tokio::time::sleep(ACCEPT_PAUSE).await;
     }

@@ -12,13 +12,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use cfgstore_client::host::Process;
+use cfgstore_server_base::sys;
 use rustix::io::Errno;
 use rustix::net::{SendAncillaryBuffer, SendFlags, Shutdown, sendmsg, shutdown};
 use tokio::io::unix::AsyncFd;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::unix::UCred;
-
-use crate::sys;
 
 /// A connection from a local process.
 #[derive(Debug)]

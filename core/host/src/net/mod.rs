@@ -13,21 +13,21 @@
 //! 5. [`outgoing`] combines the responses of a connection into few system calls.
 
 pub(crate) mod authority;
-pub(crate) mod budget;
-pub(crate) mod caller;
-pub(crate) mod connection;
-pub(crate) mod dropped;
+pub mod budget;
+pub mod caller;
+pub mod connection;
+pub mod dropped;
 mod header_timeout;
 pub(crate) mod http2;
-pub(crate) mod interruptible;
+pub mod interruptible;
 pub(crate) mod listen;
 mod local_stream;
 pub(crate) mod open_files;
 mod outgoing;
 pub(crate) mod per_address;
 mod per_user;
-pub(crate) mod port;
-pub(crate) mod request_body;
+pub mod port;
+pub mod request_body;
 pub(crate) mod slots;
 mod socket;
 mod socket_file;

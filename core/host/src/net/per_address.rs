@@ -7,9 +7,10 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_server_base::config::HostConfig;
 use tokio::sync::Semaphore;
 
-use crate::config::HostConfig;
+const LOG: &str = "cfgstore_server::net::per_address";
 
 /// The defaults do not apply to loopback, where a proxy may represent all clients.
 const DEFAULT_CONNECTIONS: usize = 8_192;
@@ -19,7 +20,7 @@ pub(super) const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The addresses that have connections in one pool of slots.
 #[derive(Debug)]
-pub(crate) struct AddressLimits {
+pub struct AddressLimits {
     max_connections: Option<u32>,
     max_streams: Option<u32>,
     default_connections: usize,
@@ -40,7 +41,7 @@ struct Usage {
 
 /// Counts one connection until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Admitted {
+pub struct Admitted {
     limits: Arc<AddressLimits>,
     address: IpAddr,
     /// The streams that the address may still open, or `None` without a limit.
@@ -48,7 +49,7 @@ pub(crate) struct Admitted {
 }
 
 impl AddressLimits {
-    pub fn new(config: &HostConfig, slots: usize) -> Arc<AddressLimits> {
+    pub(crate) fn new(config: &HostConfig, slots: usize) -> Arc<AddressLimits> {
         Arc::new(AddressLimits {
             max_connections: config.max_connections_per_address,
             max_streams: config.max_streams_per_address,
@@ -82,7 +83,7 @@ impl AddressLimits {
         }
         if state.logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
             state.logged = Some(Instant::now());
-            tracing::warn!(%address, "closing new connections of an address that has reached --max-connections-per-address");
+            tracing::warn!(target: LOG, %address, "closing new connections of an address that has reached --max-connections-per-address");
         }
         None
     }

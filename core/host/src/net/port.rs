@@ -2,18 +2,18 @@
 
 use std::net::SocketAddr;
 
+use cfgstore_server_base::config::ListenAddress;
+use cfgstore_server_base::start_error::StartError;
 use tokio::net::TcpListener;
 
-use crate::config::ListenAddress;
 use crate::net::listen::{Listener, listen_error};
-use crate::start_error::StartError;
 
 /// As in etcd, an address that is listed with `http` and with `https` serves both on one socket.
 #[derive(Debug)]
 pub struct Port {
     pub(crate) listener: Listener,
     /// One URL for each scheme, with the port that the system chose.
-    pub(crate) urls: Vec<ListenAddress>,
+    pub urls: Vec<ListenAddress>,
 }
 
 impl Port {
@@ -60,7 +60,8 @@ impl Port {
         !self.urls.iter().all(ListenAddress::is_tls)
     }
 
-    pub(crate) fn is_loopback(&self) -> bool {
+    /// Returns whether only this host can connect.
+    pub fn is_loopback(&self) -> bool {
         self.urls[0]
             .tcp()
             .is_some_and(|address| address.ip().to_canonical().is_loopback())

@@ -9,18 +9,18 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use cfgstore_server_base::errors;
+use cfgstore_server_base::framing::Messages;
 use http_body::{Body, Frame, SizeHint};
 use tokio::time::Sleep;
 use tonic::Status;
 use tonic::codegen::StdError;
 
-use crate::errors;
-use crate::framing::Messages;
 use crate::net::budget::Share;
 
 /// A request body that fails when it exceeds the memory budget.
 #[derive(Debug)]
-pub(crate) struct Counted<B> {
+pub struct Counted<B> {
     body: B,
     share: Arc<Share>,
     /// Set for streams, in which each message is consumed before the next one is read.

@@ -27,7 +27,7 @@ pub(crate) const MAX_EXTRA_CONNECTIONS: usize = MAX_RESERVE + MAX_WAITING;
 
 /// A pool of connection slots, which several sockets can share.
 #[derive(Debug)]
-pub(crate) struct ConnectionSlots {
+pub struct ConnectionSlots {
     clients: Arc<Semaphore>,
     reserve: Arc<Semaphore>,
     waiting: Arc<Semaphore>,
@@ -36,7 +36,7 @@ pub(crate) struct ConnectionSlots {
 
 /// The slot of one connection, freed on drop.
 #[derive(Debug)]
-pub(crate) struct Slot {
+pub struct Slot {
     slots: Arc<ConnectionSlots>,
     current: Mutex<Permit>,
     user: Option<Counted>,
@@ -50,12 +50,12 @@ struct Permit {
 
 impl ConnectionSlots {
     /// Creates a pool with `clients` slots and a reserve.
-    pub fn new(clients: usize) -> Arc<ConnectionSlots> {
+    pub(crate) fn new(clients: usize) -> Arc<ConnectionSlots> {
         ConnectionSlots::with_reserve(clients, MAX_RESERVE)
     }
 
     /// Creates a pool for sockets that serve either no monitoring requests or nothing else.
-    pub fn without_reserve(clients: usize) -> Arc<ConnectionSlots> {
+    pub(crate) fn without_reserve(clients: usize) -> Arc<ConnectionSlots> {
         ConnectionSlots::with_reserve(clients, 0)
     }
 
@@ -88,7 +88,7 @@ impl ConnectionSlots {
 
 impl Slot {
     /// Counts the slot for a unix user. Returns `false` if that user has reached its limit.
-    pub fn assign_to(&mut self, uid: u32) -> bool {
+    pub(crate) fn assign_to(&mut self, uid: u32) -> bool {
         self.user = self
             .slots
             .users
@@ -97,7 +97,7 @@ impl Slot {
     }
 
     /// Returns whether the connection has no client slot yet.
-    pub fn is_reserve(&self) -> bool {
+    pub(crate) fn is_reserve(&self) -> bool {
         !self.current.lock().ignore_poison().is_client
     }
 
@@ -111,7 +111,7 @@ impl Slot {
     }
 
     /// Switches to a client slot if one is free.
-    pub fn try_upgrade(&self) {
+    pub(crate) fn try_upgrade(&self) {
         if self.is_reserve()
             && let Ok(permit) = self.slots.clients.clone().try_acquire_owned()
         {

@@ -7,11 +7,10 @@ use std::io;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use cfgstore_server_base::placed::TrackedFile;
+use cfgstore_server_base::start_error::MAX_SOCKET_PATH_BYTES;
 use rustix::fs::{Mode, OFlags};
 use tokio::net::{UnixListener, UnixStream};
-
-use crate::placed::TrackedFile;
-use crate::start_error::MAX_SOCKET_PATH_BYTES;
 
 /// The file of a bound socket. Dropping this removes the file, unless its path names another one by then.
 #[derive(Debug)]

@@ -59,7 +59,7 @@ impl ListenAddress {
     }
 
     /// Returns the same socket with or without TLS.
-    pub(crate) fn with_tls(self, is_tls: bool) -> ListenAddress {
+    pub fn with_tls(self, is_tls: bool) -> ListenAddress {
         match (self, is_tls) {
             (Self::Tcp(address) | Self::TcpTls(address), false) => Self::Tcp(address),
             (Self::Tcp(address) | Self::TcpTls(address), true) => Self::TcpTls(address),
@@ -122,14 +122,15 @@ impl fmt::Display for ListenAddress {
 }
 
 /// Returns the host of an `http` or `https` URL.
-pub(crate) fn host_of(url: &str) -> Option<&str> {
+pub fn host_of(url: &str) -> Option<&str> {
     let rest = url
         .strip_prefix("http://")
         .or_else(|| url.strip_prefix("https://"))?;
     rest.split('/').next().map(without_port)
 }
 
-pub(crate) fn without_port(host: &str) -> &str {
+/// Returns the host of `HOST` or `HOST:PORT`.
+pub fn without_port(host: &str) -> &str {
     match host.rsplit_once(':') {
         // The colon could also be part of an IPv6 address.
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,

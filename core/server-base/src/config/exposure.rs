@@ -22,13 +22,13 @@ impl HostConfig {
     }
 
     /// Returns whether the clients of an address are refused with [`ClosedReason::BeyondLoopback`].
-    pub(crate) fn is_locked(&self, address: &ListenAddress) -> bool {
+    pub fn is_locked(&self, address: &ListenAddress) -> bool {
         let requires_certificate = address.is_tls() && self.client_tls.settings.ca_file.is_some();
         address.tcp().filter(is_exposed).is_some() && !requires_certificate && !self.allow_anonymous
     }
 
     /// Returns a warning if ports are locked for the lack of users.
-    pub(crate) fn users_warning(&self, is_auth_enabled: bool) -> Option<Warning> {
+    pub fn users_warning(&self, is_auth_enabled: bool) -> Option<Warning> {
         if is_auth_enabled {
             return None;
         }
@@ -44,13 +44,13 @@ impl HostConfig {
 }
 
 /// Returns a warning if the address serves other hosts without TLS.
-pub(crate) fn plain_text_warning(address: &ListenAddress) -> Option<String> {
+pub fn plain_text_warning(address: &ListenAddress) -> Option<String> {
     let is_plain = address.tcp().filter(is_exposed).is_some() && !address.is_tls();
     is_plain.then(|| format!("{address} {PLAIN_CLIENTS}"))
 }
 
 /// Fails in the name of `--secure` if there are warnings.
-pub(crate) fn refuse(warnings: Vec<String>) -> Result<(), StartError> {
+pub fn refuse(warnings: Vec<String>) -> Result<(), StartError> {
     if warnings.is_empty() {
         return Ok(());
     }
@@ -59,6 +59,6 @@ pub(crate) fn refuse(warnings: Vec<String>) -> Result<(), StartError> {
 }
 
 /// Returns whether other hosts can reach the address.
-pub(crate) fn is_exposed(address: &&SocketAddr) -> bool {
+pub fn is_exposed(address: &&SocketAddr) -> bool {
     !address.ip().to_canonical().is_loopback()
 }

@@ -67,9 +67,9 @@ pub struct HostConfig {
     /// Serve clients and members beyond loopback that prove no identity. `secure` overrules it.
     pub allow_anonymous: bool,
     /// Whether the host has rules in `local_access` or in the data directory. It is set when the ports are bound.
-    pub(crate) has_access_rules: bool,
+    pub has_access_rules: bool,
     /// Whether one of the ports is locked for the lack of `allow_anonymous`. It is set when they are bound.
-    pub(crate) has_locked_port: bool,
+    pub has_locked_port: bool,
     /// Report readiness only after joining a cluster, and refuse writes while the store exists on this host alone.
     pub require_membership: bool,
 
@@ -108,6 +108,7 @@ pub struct HostConfig {
 
 /// Makes the configuration of a member or an agent dereference to its `host` field, so that callers can name a setting
 /// without knowing whether both roles have it.
+#[macro_export]
 macro_rules! deref_to_host {
     ($config:ty) => {
         impl std::ops::Deref for $config {
@@ -123,11 +124,10 @@ macro_rules! deref_to_host {
         }
     };
 }
-pub(crate) use deref_to_host;
 
 impl HostConfig {
     /// Returns the default settings for a data directory.
-    pub(crate) fn new(data_dir: impl Into<PathBuf>) -> HostConfig {
+    pub fn new(data_dir: impl Into<PathBuf>) -> HostConfig {
         HostConfig {
             data_dir: data_dir.into(),
             socket: None,
@@ -169,7 +169,7 @@ impl HostConfig {
     }
 
     /// Fails with the name of the flag if a setting is invalid.
-    pub(crate) fn validate(&self) -> Result<(), StartError> {
+    pub fn validate(&self) -> Result<(), StartError> {
         self.metrics.validate()?;
         labels::validate(&self.labels)?;
 
@@ -225,7 +225,7 @@ impl HostConfig {
     }
 
     /// URLs that the member list gives to clients.
-    pub(crate) fn client_urls(&self) -> Vec<String> {
+    pub fn client_urls(&self) -> Vec<String> {
         if self.advertise_client_urls.is_empty() {
             self.listen.iter().map(ToString::to_string).collect()
         } else {

@@ -3,7 +3,7 @@
 use crate::start_error::StartError;
 
 /// The most labels that a host may have. A member accepts no more in a host's report either.
-pub(crate) const MAX_LABELS: usize = 32;
+pub const MAX_LABELS: usize = 32;
 
 pub(super) fn validate(labels: &[String]) -> Result<(), StartError> {
     let refuse = |reason: String| StartError::config("--label", reason);

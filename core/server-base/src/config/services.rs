@@ -25,12 +25,7 @@ impl ServicesConfig {
     /// Returns the settings with their defaults filled in. `urls` are those under which the store is reached. The
     /// default address of this host's services is the one from which it reaches the store, or else the loopback
     /// address.
-    pub(crate) fn settings_with_defaults(
-        &self,
-        data_dir: &Path,
-        host_name: String,
-        urls: &[String],
-    ) -> Settings {
+    pub fn settings_with_defaults(&self, data_dir: &Path, host_name: String, urls: &[String]) -> Settings {
         let mut settings = self.settings.clone();
         settings.data_dir = data_dir.to_owned();
         if settings.host.is_empty() {

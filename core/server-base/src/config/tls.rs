@@ -9,6 +9,8 @@ use cfgstore_tls::{AllowedNames, KeyFiles, ServerSettings, ServerTls, Subject};
 use super::{HostConfig, ListenAddress, host_of};
 use crate::start_error::StartError;
 
+const LOG: &str = "cfgstore_server::config::tls";
+
 /// TLS towards either the clients or the other members. It applies only to `https` and `unixs` URLs.
 #[derive(Clone, Debug, Default)]
 pub struct TlsConfig {
@@ -24,7 +26,7 @@ pub struct TlsConfig {
 
 impl TlsConfig {
     /// Returns whether there is a certificate to serve with, or one will be created.
-    pub(crate) fn has_certificate(&self) -> bool {
+    pub fn has_certificate(&self) -> bool {
         self.settings.identity.is_some() || self.self_signed_years.is_some()
     }
 
@@ -34,14 +36,14 @@ impl TlsConfig {
     }
 
     /// Returns whether a check of certificates is requested that could not be made.
-    pub(crate) fn lacks_authority(&self) -> bool {
+    pub fn lacks_authority(&self) -> bool {
         let settings = &self.settings;
         settings.ca_file.is_none()
             && (self.cert_auth || settings.crl_file.is_some() || settings.allowed != AllowedNames::Any)
     }
 
     /// Loads the certificates, after creating a self-signed one for `urls` if that is wanted.
-    pub(crate) fn start(
+    pub fn start(
         &self,
         endpoint: &'static str,
         data_dir: &Path,
@@ -62,7 +64,7 @@ impl TlsConfig {
 }
 
 /// The reason to refuse settings that [lack an authority](TlsConfig::lacks_authority).
-pub(crate) const NO_AUTHORITY: &str = "is missing, but other flags require that certificates are verified: set it to the \
+pub const NO_AUTHORITY: &str = "is missing, but other flags require that certificates are verified: set it to the \
                             certificate of the authority that issues them";
 
 impl HostConfig {
@@ -100,13 +102,11 @@ impl HostConfig {
     }
 
     /// Loads the certificates for clients, if an address needs them. The data directory must be locked.
-    pub(crate) fn start_client_tls(
-        &self,
-        addresses: &[ListenAddress],
-    ) -> Result<Option<ServerTls>, StartError> {
+    pub fn start_client_tls(&self, addresses: &[ListenAddress]) -> Result<Option<ServerTls>, StartError> {
         if !addresses.iter().any(ListenAddress::is_tls) {
             if self.client_tls.is_set() || self.client_tls.cert_auth {
                 tracing::warn!(
+                    target: LOG,
                     "the TLS flags for clients have no effect, because no client URL starts with https://"
                 );
             }
@@ -174,6 +174,6 @@ fn self_signed(directory: &Path, urls: &[String], years: u32) -> Result<KeyFiles
         .self_signed()
         .and_then(|issued| issued.write_to(&files))
         .map_err(|error| StartError::Tls(error.into()))?;
-    tracing::info!(file = %files.cert_file.display(), "created a self-signed certificate");
+    tracing::info!(target: LOG, file = %files.cert_file.display(), "created a self-signed certificate");
     Ok(files)
 }

@@ -52,11 +52,13 @@ impl Default for ZooKeeperConfig {
 }
 
 impl ZooKeeperConfig {
-    pub(crate) fn is_enabled(&self) -> bool {
+    /// Returns whether there is an address to listen on.
+    pub fn is_enabled(&self) -> bool {
         !self.listen.is_empty()
     }
 
-    pub(super) fn validate(&self, max_request_bytes: usize) -> Result<(), StartError> {
+    /// Fails with the flag whose value cannot be used.
+    pub fn validate(&self, max_request_bytes: usize) -> Result<(), StartError> {
         let require = |holds: bool, setting, reason: &str| match holds {
             true => Ok(()),
             false => Err(StartError::config(setting, reason)),

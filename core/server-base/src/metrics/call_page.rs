@@ -13,7 +13,7 @@ const MAIN_SERVICES: [&str; 3] = ["etcdserverpb.KV", "etcdserverpb.Lease", "etcd
 ///
 /// All series together would be well over a thousand zeros. Unless `extensive` is set, an error code, or a
 /// method outside [`MAIN_SERVICES`], therefore appears only once it has occurred.
-pub(crate) fn calls(page: &mut Page, calls: &Calls, extensive: bool) {
+pub fn calls(page: &mut Page, calls: &Calls, extensive: bool) {
     let is_detailed = |counts: &Counts| extensive || MAIN_SERVICES.contains(&counts.service());
     let methods = calls.methods().iter();
     let methods: Vec<_> = methods

@@ -20,7 +20,7 @@ const BOUNDS_SECS: [f64; 15] = [
     0.0001, 0.0003, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,
 ];
 /// [`BOUNDS_SECS`] in milliseconds.
-pub(crate) const BOUNDS_MILLIS: [f64; BOUNDS_SECS.len()] = [
+pub const BOUNDS_MILLIS: [f64; BOUNDS_SECS.len()] = [
     0.1, 0.3, 1.0, 2.5, 5.0, 10.0, 25.0, 50.0, 100.0, 250.0, 500.0, 1_000.0, 2_500.0, 5_000.0, 10_000.0,
 ];
 /// The names of the gRPC status codes, indexed by code.
@@ -46,14 +46,14 @@ pub(crate) const CODE_NAMES: [&str; 17] = [
 
 /// The counters of every method that clients can call.
 #[derive(Debug)]
-pub(crate) struct Calls {
+pub struct Calls {
     /// In the order of [`rpc::RPCS`].
     methods: Vec<Counts>,
 }
 
 /// The counters of one method.
 #[derive(Debug)]
-pub(crate) struct Counts {
+pub struct Counts {
     /// The gRPC path, `/service/method`.
     path: String,
     service_end: usize,
@@ -61,14 +61,18 @@ pub(crate) struct Counts {
     server_streams: bool,
     started: AtomicU64,
     handled: [AtomicU64; CODE_NAMES.len()],
-    pub(crate) received: AtomicU64,
-    pub(crate) sent: AtomicU64,
+    /// The number of messages from clients.
+    pub received: AtomicU64,
+    /// The number of messages to clients.
+    pub sent: AtomicU64,
     /// Latencies of successful and of failed calls. Streams are not included.
     succeeded: Recorder,
     failed: Recorder,
 }
 
 impl Calls {
+    /// Creates counters at zero for every method.
+    #[expect(clippy::new_without_default, reason = "a server creates it once")]
     pub fn new() -> Calls {
         let mut methods: Vec<Counts> = cfgstore_gateway::client_methods()
             .into_iter()
@@ -89,6 +93,7 @@ impl Calls {
         Calls { methods }
     }
 
+    /// Returns the counters of each method.
     pub fn methods(&self) -> &[Counts] {
         &self.methods
     }
@@ -121,10 +126,11 @@ impl Calls {
 }
 
 impl Counts {
-    pub fn service(&self) -> &str {
+    pub(crate) fn service(&self) -> &str {
         &self.path[1..self.service_end]
     }
 
+    /// Returns the method's name without its service.
     pub fn method(&self) -> &str {
         &self.path[self.service_end + 1..]
     }
@@ -139,14 +145,17 @@ impl Counts {
         }
     }
 
+    /// Returns whether neither side streams.
     pub fn is_unary(&self) -> bool {
         !self.client_streams && !self.server_streams
     }
 
+    /// Returns the number of calls that have begun.
     pub fn started(&self) -> u64 {
         self.started.load(Relaxed)
     }
 
+    /// Returns the number of calls that have ended with `code`.
     pub fn handled(&self, code: Code) -> u64 {
         self.handled[code as usize].load(Relaxed)
     }
@@ -157,14 +166,16 @@ impl Counts {
         self.started().saturating_sub(handled)
     }
 
-    pub fn received(&self) -> u64 {
+    pub(crate) fn received(&self) -> u64 {
         self.received.load(Relaxed)
     }
 
+    /// Returns the number of messages to clients.
     pub fn sent(&self) -> u64 {
         self.sent.load(Relaxed)
     }
 
+    /// Returns how long the successful or the failed calls took.
     pub fn durations(&self, success: bool) -> Histogram {
         let durations = if success { &self.succeeded } else { &self.failed };
         durations.read()
@@ -173,7 +184,7 @@ impl Counts {
 
 /// A call that has started. It counts as cancelled when it is dropped before its outcome is known.
 #[derive(Debug)]
-pub(crate) struct Running {
+pub struct Running {
     calls: Arc<Calls>,
     at: usize,
     since: Instant,
@@ -181,6 +192,8 @@ pub(crate) struct Running {
 }
 
 impl Running {
+    /// Returns the counters of this call's method.
+    #[inline]
     pub fn counts(&self) -> &Counts {
         &self.calls.methods[self.at]
     }

@@ -28,7 +28,8 @@ pub struct MetricsConfig {
 }
 
 impl MetricsConfig {
-    pub(crate) fn validate(&self) -> Result<(), StartError> {
+    /// Fails with the flag whose value cannot be used.
+    pub fn validate(&self) -> Result<(), StartError> {
         let refuse = |setting, reason| Err(StartError::Config { setting, reason });
         if self.prefixes.len() > MAX_PREFIXES {
             let reason = format!(
@@ -68,7 +69,8 @@ impl MetricsConfig {
         Ok(())
     }
 
-    pub(crate) fn dogstatsd_client(&self) -> Option<Dogstatsd> {
+    /// Returns a client for DogStatsD, if its address is set.
+    pub fn dogstatsd_client(&self) -> Option<Dogstatsd> {
         Some(Dogstatsd::new(self.dogstatsd.clone()?, self.tags.clone()))
     }
 }

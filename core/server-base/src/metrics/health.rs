@@ -9,10 +9,14 @@ use super::Page;
 /// A check that `/livez` or `/readyz` performs. The names are etcd's: a *serializable* read uses only this server's
 /// copy of the store, a *linearizable* one needs a majority of the cluster, and a *learner* is a member without a vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum HealthCheck {
+pub enum HealthCheck {
+    /// Fails while the alarm for diverged members is raised.
     DataCorruption,
+    /// Reads the local state.
     SerializableRead,
+    /// Reads with the confirmation of a quorum.
     LinearizableRead,
+    /// Fails on a member that does not vote.
     NonLearner,
 }
 
@@ -26,20 +30,23 @@ const READYZ: &[HealthCheck] = &[
 
 /// An HTTP endpoint that performs a list of checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum HealthEndpoint {
+pub enum HealthEndpoint {
+    /// `/livez`, which fails if a restart could help.
     Livez,
+    /// `/readyz`, which fails while the server should get no clients.
     Readyz,
 }
 
 impl HealthCheck {
     /// Every check, in the order of their discriminants.
-    pub const ALL: [HealthCheck; 4] = [
+    pub(crate) const ALL: [HealthCheck; 4] = [
         HealthCheck::DataCorruption,
         HealthCheck::SerializableRead,
         HealthCheck::LinearizableRead,
         HealthCheck::NonLearner,
     ];
 
+    /// Returns the name in paths, responses and labels.
     pub fn name(self) -> &'static str {
         match self {
             HealthCheck::DataCorruption => "data_corruption",
@@ -54,6 +61,7 @@ impl HealthEndpoint {
     /// Every endpoint, in the order of their discriminants.
     pub const ALL: [HealthEndpoint; 2] = [HealthEndpoint::Livez, HealthEndpoint::Readyz];
 
+    /// Returns the path without its slash.
     pub fn name(self) -> &'static str {
         match self {
             HealthEndpoint::Livez => "livez",
@@ -61,6 +69,7 @@ impl HealthEndpoint {
         }
     }
 
+    /// Returns the checks that the endpoint runs.
     pub fn checks(self) -> &'static [HealthCheck] {
         match self {
             HealthEndpoint::Livez => LIVEZ,
@@ -71,7 +80,7 @@ impl HealthEndpoint {
 
 /// The results of health checks.
 #[derive(Debug, Default)]
-pub(crate) struct Health {
+pub struct Health {
     /// These two count the results of the older endpoint `/health`.
     successes: AtomicU64,
     failures: AtomicU64,

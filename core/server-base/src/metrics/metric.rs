@@ -11,7 +11,7 @@ const DURATION_BOUNDS: &[f64] = &[
 
 /// Records durations in the buckets of [`DURATION_BOUNDS`], from any thread.
 #[derive(Debug)]
-pub(crate) struct Durations(Recorder);
+pub struct Durations(Recorder);
 
 impl Default for Durations {
     fn default() -> Durations {
@@ -20,10 +20,13 @@ impl Default for Durations {
 }
 
 impl Durations {
+    /// Counts one duration.
+    #[inline]
     pub fn record(&self, took: Duration) {
         self.0.record(took);
     }
 
+    /// Returns the counts so far.
     pub fn read(&self) -> Histogram {
         self.0.read()
     }

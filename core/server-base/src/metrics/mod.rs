@@ -6,13 +6,13 @@
 
 mod body;
 mod call_page;
-pub(crate) mod calls;
+pub mod calls;
 pub mod catalog;
 mod combine;
 mod config;
-pub(crate) mod health;
+pub mod health;
 mod metric;
-pub(crate) mod page;
+pub mod page;
 mod process;
 mod push;
 mod registry;
@@ -20,14 +20,13 @@ mod registry;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-pub(crate) use call_page::calls as write_calls;
-pub(crate) use calls::Calls;
+pub use call_page::calls as write_calls;
+pub use calls::Calls;
 pub use config::MetricsConfig;
 use health::Health;
-pub(crate) use metric::Durations;
-pub use metric::Samples;
-pub(crate) use page::Page;
-pub(crate) use push::Pushing;
+pub use metric::{Durations, Samples};
+pub use page::Page;
+pub use push::Pushing;
 pub use registry::{Collector, Registry};
 
 /// The size of a member's page without `--metrics extensive`.
@@ -35,15 +34,21 @@ const MAX_BASIC_SAMPLES: usize = 1_000;
 
 /// The counters of one server. The member keeps its own statistics.
 #[derive(Debug)]
-pub(crate) struct Metrics {
+pub struct Metrics {
+    /// The gRPC calls, by method.
     pub calls: Arc<Calls>,
+    /// The bytes on the connections of clients.
     pub traffic: Arc<Traffic>,
+    /// The results of health checks.
     pub health: Health,
+    /// The number of writes that a schema has refused.
     pub schema_refusals: AtomicU64,
+    /// The collectors of the whole server.
     pub registry: Registry,
 }
 
 impl Metrics {
+    /// Creates counters at zero. `role` is the label of `build_info`.
     pub fn new(role: &'static str, config: &MetricsConfig) -> Metrics {
         Metrics {
             calls: Arc::new(Calls::new()),
@@ -57,7 +62,9 @@ impl Metrics {
 
 /// Bytes exchanged with clients of gRPC, frames and headers included.
 #[derive(Debug, Default)]
-pub(crate) struct Traffic {
+pub struct Traffic {
+    /// The bytes written to clients.
     pub sent: AtomicU64,
+    /// The bytes read from clients.
     pub received: AtomicU64,
 }

@@ -7,21 +7,23 @@ use cfgstore_replica::Histogram;
 use super::metric::{Samples, Value};
 
 /// Writes metrics without labels, each as `kind "name" = value, "help";`.
+#[macro_export]
 macro_rules! table {
     ($page:ident: $($kind:ident $name:literal = $value:expr, $help:literal;)*) => {
         $($page.$kind($name, $help, $value);)*
     };
 }
-pub(crate) use table;
+pub use table;
 
 /// A page being written. Every name is written once, with all its samples.
 #[derive(Debug, Default)]
 pub struct Page(String);
 
 /// A pair of a label's name and value.
-pub(crate) type Label<'a> = (&'a str, &'a str);
+pub type Label<'a> = (&'a str, &'a str);
 
 impl Page {
+    /// Returns the finished page.
     pub fn into_text(self) -> String {
         self.0
     }
@@ -62,11 +64,13 @@ impl Page {
         let _ = writeln!(self.0, " {value}");
     }
 
+    /// Writes a counter without labels.
     pub fn counter(&mut self, name: &str, help: &str, value: impl Display) {
         self.family(name, "counter", help);
         self.sample(name, &[], value);
     }
 
+    /// Writes a gauge without labels.
     pub fn gauge(&mut self, name: &str, help: &str, value: impl Display) {
         self.family(name, "gauge", help);
         self.sample(name, &[], value);
@@ -78,11 +82,13 @@ impl Page {
         self.sample(name, &[(label, value)], 1);
     }
 
+    /// Writes a histogram without labels.
     pub fn histogram(&mut self, name: &str, help: &str, histogram: &Histogram) {
         self.family(name, "histogram", help);
         self.histogram_sample(name, &[], histogram);
     }
 
+    /// Writes the buckets, the sum and the count of one histogram in a family.
     pub fn histogram_sample(&mut self, name: &str, labels: &[Label<'_>], histogram: &Histogram) {
         let bucket = format!("{name}_bucket");
         let mut labels = labels.to_vec();

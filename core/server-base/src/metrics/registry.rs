@@ -22,7 +22,7 @@ pub trait Collector: Send + Sync + 'static {
     fn collect_etcd(&self, _: &mut Page) {}
 }
 
-/// The metrics of one [`Server`](crate::Server) or [`Agent`](crate::Agent). Clones share their content.
+/// The metrics of one member or agent. Clones share their content.
 #[derive(Clone, Debug)]
 pub struct Registry {
     role: &'static str,
@@ -35,7 +35,8 @@ pub struct Registry {
 }
 
 impl Registry {
-    pub(crate) fn new(role: &'static str) -> Registry {
+    /// Creates a registry without collectors. `role` is the label of `build_info`.
+    pub fn new(role: &'static str) -> Registry {
         Registry {
             role,
             collectors: Arc::default(),
@@ -57,7 +58,7 @@ impl Registry {
     }
 
     /// Runs `work` on the thread for collections. Fails if that thread is overloaded.
-    pub(crate) async fn run<T: Send + 'static>(
+    pub async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Registry) -> T + Send + 'static,
     ) -> Result<T, Status> {
@@ -66,7 +67,7 @@ impl Registry {
     }
 
     /// Like [`Registry::run`], but fails only during shutdown.
-    pub(super) async fn run_when_free<T: Send + 'static>(
+    pub async fn run_when_free<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Registry) -> T + Send + 'static,
     ) -> Result<T, Status> {
@@ -75,7 +76,7 @@ impl Registry {
     }
 
     /// Collects the metrics of the [`catalog`]. Call this within [`Registry::run`].
-    pub(super) fn samples(&self) -> Samples {
+    pub fn samples(&self) -> Samples {
         let mut samples = Samples::default();
         samples.add(&catalog::BUILD_INFO, &[env!("CARGO_PKG_VERSION"), self.role], 1.0);
         for collector in self.collectors() {
@@ -86,7 +87,7 @@ impl Registry {
     }
 
     /// Renders all metrics in Prometheus' text format. Call this within [`Registry::run`].
-    pub(crate) fn page(&self) -> String {
+    pub fn page(&self) -> String {
         let (mut samples, mut rest) = (self.samples(), Page::default());
         for collector in self.collectors() {
             collector.collect_etcd(&mut rest);

@@ -14,7 +14,7 @@ const STATUS_ERROR: i32 = 2;
 
 /// The role of a process in the calls that it traces.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum SpanKind {
+pub enum SpanKind {
     /// A member serves them.
     Server = 2,
     /// An agent makes them on behalf of local processes.

@@ -18,7 +18,7 @@ use std::time::Instant;
 
 use cfgstore_client::trace::{self, TraceContext};
 
-pub(crate) use messages::SpanKind;
+pub use messages::SpanKind;
 use method::Method;
 use queue::Queue;
 use span::{Events, Span};
@@ -32,7 +32,7 @@ tokio::task_local! {
 
 /// Creates the spans of one member or agent.
 #[derive(Clone, Debug)]
-pub(crate) struct Tracer(Option<Arc<Recorder>>);
+pub struct Tracer(Option<Arc<Recorder>>);
 
 /// The state of a tracer that has a collector.
 #[derive(Debug)]
@@ -78,14 +78,14 @@ impl Tracer {
 }
 
 /// Adds an event to the span of the running call. `time` is called only if there is such a span.
-pub(crate) fn event(name: &'static str, time: impl FnOnce() -> Instant) {
+pub fn event(name: &'static str, time: impl FnOnce() -> Instant) {
     if let Some(events) = current_events() {
         events.add(name, time());
     }
 }
 
 /// Makes `future` a part of the running call, even if it runs in another task.
-pub(crate) fn inherit<F: Future>(future: F) -> impl Future<Output = F::Output> {
+pub fn inherit<F: Future>(future: F) -> impl Future<Output = F::Output> {
     // An `async fn` stores its argument twice, and these futures are large.
     scope(trace::current(), current_events(), Box::pin(future))
 }

@@ -5,14 +5,14 @@
 use std::sync::Arc;
 use std::task::Poll;
 
+use cfgstore_host::net::caller::Peer;
+use cfgstore_server_base::errors::{self, ClosedReason};
 use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, poll_fn};
 use tokio_stream::wrappers::WatchStream;
 use tonic::Status;
 
 use crate::context::Context;
-use crate::errors::{self, ClosedReason};
-use crate::net::caller::Peer;
 use crate::rpc::Rpc;
 
 /// Returns why this call is refused whenever authentication is off. [`check_open`] says whether it is refused now.

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use cfgstore_host::grpc::Call;
 use cfgstore_store::{Access, AuthError, KeyRange};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
@@ -14,7 +15,6 @@ use tonic::Status;
 
 use crate::auth;
 use crate::context::Context;
-use crate::grpc::Call;
 
 type Check = dyn Fn(&Access<'_>) -> Result<(), AuthError> + Send + Sync;
 

@@ -13,20 +13,20 @@
 use std::sync::Arc;
 
 use cfgstore_common::person::USER_PREFIX;
+use cfgstore_host::grpc::Call;
+use cfgstore_host::grpc::credentials::{LOCAL_USER, ROLES, token};
+use cfgstore_host::host::role_keys::resolve_anonymous_role;
+use cfgstore_host::host::rule::Rule;
+use cfgstore_host::host::rules::{LocalAccess, NO_RULE};
+use cfgstore_host::net::caller::{self, Peer};
 use cfgstore_os::now_unix_ms;
+use cfgstore_server_base::errors;
 use cfgstore_store::{Auth, AuthError, Caller, WebRole};
 use tonic::Status;
 use tonic::codegen::http::HeaderMap;
 
 use crate::auth::TokenKind;
 use crate::context::Context;
-use crate::errors;
-use crate::grpc::Call;
-use crate::grpc::credentials::{LOCAL_USER, ROLES, token};
-use crate::host::role_keys::resolve_anonymous_role;
-use crate::host::rule::Rule;
-use crate::host::rules::{LocalAccess, NO_RULE};
-use crate::net::caller::{self, Peer};
 use crate::rpc::{Needs, Rpc};
 
 /// Followed by an SSO user, it holds the display name. These keys belong to no namespace.

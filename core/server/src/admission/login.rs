@@ -4,14 +4,14 @@
 //! 8 threads), and addresses take turns. Requests without credentials have a memory budget of their own, which never
 //! refuses a request of up to 2 KiB, such as a login.
 
+use cfgstore_host::grpc::Call;
+use cfgstore_server_base::audit::Event;
+use cfgstore_server_base::errors;
 use cfgstore_store::{AuthCommand, AuthTxn, Caller, Command, Secret};
 use tonic::{Code, Status};
 
-use crate::audit::Event;
 use crate::auth::{TokenKind, Verdict};
 use crate::context::Context;
-use crate::errors;
-use crate::grpc::Call;
 
 /// Returns a token for `name`, and records the attempt in the audit log.
 pub(crate) async fn log_in(

@@ -31,8 +31,9 @@ pub(crate) use login::{change_password, log_in, log_in_without_token, prepare_to
 pub(crate) use old_clients::OldClients;
 
 use crate::context::Context;
-use crate::grpc::Call;
-use crate::net::budget::MemoryBudget;
+
+use cfgstore_host::grpc::Call;
+use cfgstore_host::net::budget::MemoryBudget;
 
 /// Returns the memory budget that a request counts against. `call` is `None` if the request has not been admitted.
 /// While authentication is enabled, clients without valid credentials have their own budget, so that they cannot

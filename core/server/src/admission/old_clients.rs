@@ -7,12 +7,11 @@ use std::time::{Duration, Instant};
 use cfgstore_client::cause;
 use cfgstore_common::IgnorePoison;
 use cfgstore_common::version::{OLDEST_SUPPORTED_VERSION, is_too_old};
+use cfgstore_host::net::caller::Peer;
 use cfgstore_proto::ErrorCode;
 use tonic::codegen::http::HeaderMap;
 use tonic::codegen::http::header::USER_AGENT;
 use tonic::{Code, Status};
-
-use crate::net::caller::Peer;
 
 /// The shortest time between two refusals in the log.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);

@@ -1,11 +1,10 @@
 //! The callers that have only the rights of a port's anonymous client.
 
 use cfgstore_replica::Member;
+use cfgstore_server_base::errors;
 use cfgstore_store::{Caller, State};
 use cfgstore_vocabulary::etcd::EtcdError;
 use tonic::{Code, Status};
-
-use crate::errors;
 
 /// Returns whether the [anonymous role](cfgstore_store::Auth::anonymous_role) limits a caller.
 pub(crate) fn has_anonymous_role(state: &State, caller: &Caller) -> bool {

@@ -10,12 +10,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_server_base::errors;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tonic::Status;
 
 use super::recent::Recent;
-use crate::errors;
 
 /// The period for which failures are counted, from the first one.
 const WINDOW: Duration = Duration::from_secs(60);

@@ -13,6 +13,7 @@ mod strangers;
 mod tokens;
 
 use cfgstore_replica::Member;
+use cfgstore_server_base::errors;
 use cfgstore_store::{Access, AuthError, Caller, KeyRange, State};
 use tonic::Status;
 
@@ -21,8 +22,6 @@ pub use jwt::Jwt;
 pub(crate) use login_limits::LoginLimits;
 pub(crate) use passwords::Verdict;
 pub use settings::{AuthSettings, TokenKind};
-
-use crate::errors;
 
 /// The authentication state that is local to one member.
 pub(crate) struct Authenticator {

@@ -5,11 +5,11 @@ use std::ops::RangeInclusive;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bcrypt::{HashParts, Version};
 use bytes::Bytes;
+use cfgstore_server_base::workers::Workers;
 use cfgstore_store::Secret;
 use tonic::Status;
 
 use super::login_limits::LoginLimits;
-use crate::workers::Workers;
 
 /// The permitted costs. Each step doubles the work, and any client can request it by attempting a login.
 pub(super) const BCRYPT_COSTS: RangeInclusive<u32> = 4..=16;

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use cfgstore_client::seal::master::MasterKeys;
+use cfgstore_server_base::start_error::StartError;
 
 use super::jwt::Jwt;
 use super::passwords::BCRYPT_COSTS;
-use crate::start_error::StartError;
 
 pub(super) const DEFAULT_TOKEN_TTL: Duration = Duration::from_secs(300);
 

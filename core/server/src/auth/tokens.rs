@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_os::now_unix_ms;
+use cfgstore_server_base::errors;
+use cfgstore_server_base::workers::Workers;
 use cfgstore_store::Secret;
 use tonic::Status;
 
 use super::recent::Recent;
 use super::settings::{AuthSettings, TokenKind};
 use super::simple;
-use crate::errors;
-use crate::workers::Workers;
 
 const MAX_TOKEN_BYTES: usize = 4_096;
 /// A person returns to the provider after this time, so that its decisions take effect.

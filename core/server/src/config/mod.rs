@@ -1,41 +1,25 @@
-//! Settings of a server, with their defaults and limits.
+//! Settings of a member, with their defaults and limits.
 //!
 //! The submodules parse individual settings and find the initial members of a cluster.
 //! `cfgstored` builds a [`Config`] from the command line. By default, a server listens on no TCP
 //! port.
 
-mod address;
 pub(crate) mod compaction;
 pub(crate) mod discovery;
-mod exposure;
-mod host;
-mod labels;
 mod peers;
-mod services;
-mod tls;
-mod zookeeper;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use cfgstore_replica::{Bootstrap, MemberConfig};
+use cfgstore_server_base::config::{HostConfig, TlsConfig, deref_to_host};
+use cfgstore_server_base::start_error::StartError;
 
 use crate::auth::AuthSettings;
-use crate::start_error::StartError;
-pub use address::ListenAddress;
-pub(crate) use address::{host_of, without_port};
 pub use compaction::{AutoCompaction, BOUNDED_REVISIONS};
-pub use host::HostConfig;
-pub(crate) use host::deref_to_host;
-pub(crate) use labels::MAX_LABELS;
-pub use services::ServicesConfig;
-pub use tls::TlsConfig;
-pub use zookeeper::ZooKeeperConfig;
 
-/// The etcd version whose API this server implements. Clients use it to detect features.
-pub const ETCD_API_VERSION: &str = "3.6.0";
-/// The corresponding cluster version, which all members support.
+/// The cluster version that corresponds to the API version, which all members support.
 pub(crate) const ETCD_CLUSTER_VERSION: &str = "3.6";
 
 /// Number of bytes by which a request may exceed `max_request_bytes` on the wire before it is rejected unread
@@ -270,6 +254,8 @@ impl Config {
 
 #[cfg(test)]
 mod tests {
+    use cfgstore_server_base::config::ListenAddress;
+
     use super::*;
 
     #[test]

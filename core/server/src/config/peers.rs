@@ -4,13 +4,13 @@
 
 use std::net::SocketAddr;
 
+use cfgstore_server_base::config::ListenAddress;
+use cfgstore_server_base::config::exposure::{is_exposed, plain_text_warning, refuse};
+use cfgstore_server_base::config::tls::NO_AUTHORITY;
+use cfgstore_server_base::start_error::StartError;
 use cfgstore_tls::{AllowedNames, ServerTls, share_an_authority};
 
 use super::Config;
-use crate::config::ListenAddress;
-use crate::config::exposure::{is_exposed, plain_text_warning, refuse};
-use crate::config::tls::NO_AUTHORITY;
-use crate::start_error::StartError;
 
 const PLAIN_PEERS: &str = "serves members without TLS, so anybody who reaches it can read and change all \
     data: use https:// with --peer-cert-file, --peer-key-file and --peer-trusted-ca-file";

@@ -8,12 +8,13 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use cfgstore_replica::{Applied, ProposeError};
+use cfgstore_server_base::{errors, trace};
 use cfgstore_store::tree::TreeError;
 use cfgstore_store::{Caller, CheckLimits, Command, CommandError, LeaseGrant, Outcome};
 use tonic::Status;
 
 use super::{Context, Done, MAX_PROPOSAL_ATTEMPTS};
-use crate::{auth, errors, trace};
+use crate::auth;
 
 impl Context {
     /// Checks `command` against permissions, limits and schemas, proposes it, and waits until it is applied.

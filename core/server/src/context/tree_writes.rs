@@ -1,12 +1,13 @@
 //! Proposes the consecutive writes of a ZooKeeper client, which must take effect in order.
 
 use cfgstore_replica::ProposeError;
+use cfgstore_server_base::errors;
 use cfgstore_store::tree::{Create, Op, TreeError};
 use cfgstore_store::{AuthError, Caller, Command, CommandError, KeyRange, Outcome, State};
 use tonic::Status;
 
 use super::{Context, PUT_COST_BYTES};
-use crate::{auth, errors};
+use crate::auth;
 
 /// The result of one command of a group.
 type Ordered = Result<Outcome, CommandError>;

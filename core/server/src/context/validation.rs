@@ -12,14 +12,13 @@ use cfgstore_common::IgnorePoison;
 use cfgstore_common::namespace::is_reserved;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_schema::{Rule, Schemas, Steps};
+use cfgstore_server_base::errors;
+use cfgstore_server_base::violations::{encode_report, status_from_report, violations_to_wire};
+use cfgstore_server_base::workers::{Cancellation, Workers};
 use cfgstore_store::{
     Command, KeyRange, Publication, Put, PutViolation, Rollback, State, Txn, TxnOp, Validated,
 };
 use tonic::Status;
-
-use crate::errors;
-use crate::violations::{encode_report, status_from_report, violations_to_wire};
-use crate::workers::{Cancellation, Workers};
 
 /// Maximum total size of the reports in one command. Further violations have an empty report.
 const MAX_REPORTED_BYTES: usize = 64 * 1024;

@@ -24,12 +24,12 @@ use cfgstore_client::environment::{
 use cfgstore_client::seal::{Keyring, is_envelope, is_managed};
 use cfgstore_client::variables::php::is_reserved;
 use cfgstore_releases::{Candidate, canary_key};
+use cfgstore_server_base::errors;
 use cfgstore_store::{Caller, Command, Intent, KeyRange, Put, State, Txn, TxnOp, Write};
 use cfgstore_write_warnings::is_secret_variable;
 use tonic::{Code, Status};
 
 use super::Context;
-use crate::errors;
 use crate::secrets::{MissingKeys, Secrets, locked_error};
 
 /// Converts a problem of a variable to the error of a call.

@@ -1,14 +1,13 @@
 //! Converts protobuf requests to store commands. Checks that the store performs are not repeated here.
 
 use cfgstore_proto::etcdserverpb as pb;
+use cfgstore_server_base::errors;
 use cfgstore_store::{
     CommandError, Compact, Compare, CompareResult, CompareTarget, DeleteRange, Put, Range, Txn, TxnOp,
 };
 use pb::compare::TargetUnion;
 use pb::request_op::Request;
 use tonic::Status;
-
-use crate::errors;
 
 pub(crate) fn range(request: pb::RangeRequest) -> Result<Range, CommandError> {
     Ok(Range {

@@ -9,8 +9,7 @@ use std::path::{Path, PathBuf};
 
 use cfgstore_client::host::HostPaths;
 use cfgstore_os::data_dir::{CHECKPOINT, SNAPSHOT, WAL};
-
-use crate::sys;
+use cfgstore_server_base::sys;
 
 /// The paths that identify the descriptors of one server.
 #[derive(Debug)]

@@ -14,11 +14,11 @@ use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Address, Error, ErrorKind, Options, Result};
 use cfgstore_common::IgnorePoison;
 use cfgstore_replica::OpenError;
+use cfgstore_server_base::start_error::StartError;
 
 use crate::config::Config;
 use crate::embedded::inherited::Inherited;
 use crate::embedded::thread::ServerThread;
-use crate::start_error::StartError;
 
 /// Prefix of an address that selects an in-process member. It is followed by an absolute path.
 pub const EMBEDDED: &str = "embedded:";

@@ -5,14 +5,14 @@ use std::sync::mpsc;
 use std::thread::JoinHandle;
 
 use cfgstore_client::host::HostPaths;
+use cfgstore_host::listeners::Urls;
+use cfgstore_server_base::metrics::Registry;
+use cfgstore_server_base::placed::TrackedFile;
+use cfgstore_server_base::start_error::StartError;
 use tokio::sync::oneshot;
 
 use crate::config::Config;
-use crate::listeners::Urls;
-use crate::metrics::Registry;
-use crate::placed::TrackedFile;
 use crate::server::Server;
-use crate::start_error::StartError;
 
 /// A [`Server`] on a dedicated thread, for programs that embed a member. Usable from any thread.
 ///
@@ -43,7 +43,7 @@ impl ServerThread {
             what: "the server's thread",
             source,
         };
-        let runtime = crate::runtime().map_err(failed)?;
+        let runtime = cfgstore_server_base::runtime::runtime().map_err(failed)?;
         let (started, starting) = mpsc::channel();
         let (stop, stopped) = oneshot::channel::<()>();
         let body = move || {

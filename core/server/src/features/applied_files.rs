@@ -15,15 +15,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cfgstore_client::cause;
 use cfgstore_common::namespace::is_reserved;
+use cfgstore_host::grpc::unread::bounded;
+use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_server_base::errors;
 use cfgstore_store::{DeleteRange, KeyRange, Put, Record, Redaction, State, TxnOp, prefix_range_end};
 use prost::Message;
 use tonic::{Code, Status};
 
 use crate::context::{Context, PUT_COST_BYTES};
-use crate::errors;
-use crate::grpc::unread::bounded;
-use crate::grpc::{Reply, Request};
 
 const PREFIX: &[u8] = b"/_cfgstore/env/applied/";
 const VERSION: u32 = 1;

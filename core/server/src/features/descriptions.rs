@@ -16,7 +16,10 @@ use bytes::Bytes;
 use cfgstore_client::cause;
 use cfgstore_client::descriptions::MAX_DESCRIPTION_BYTES;
 use cfgstore_common::namespace::is_reserved;
+use cfgstore_host::grpc::unread::bounded;
+use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_server_base::errors;
 use cfgstore_store::{
     Caller, Command, DeleteRange, KeyRange, Put, Record, State, Txn, TxnOp, prefix_range_end,
 };
@@ -25,10 +28,8 @@ use tokio::sync::Mutex;
 use tonic::{Code, Response, Status};
 
 use super::history::edit;
+use crate::auth;
 use crate::context::{Context, PUT_COST_BYTES};
-use crate::grpc::unread::bounded;
-use crate::grpc::{Reply, Request};
-use crate::{auth, errors};
 
 const PREFIX: &[u8] = b"/_cfgstore/env/described/";
 const MAX_DESCRIPTIONS_PER_CALL: usize = 1_000;

@@ -8,10 +8,9 @@ use std::ops::ControlFlow;
 
 use cfgstore_client::paths::{json, path};
 use cfgstore_client::{Message, cause};
+use cfgstore_host::grpc::keys_text;
 use cfgstore_store::{KeyRange, State, prefix_range_end};
 use tonic::{Code, Status};
-
-use crate::grpc::keys_text;
 
 /// If `keys` is a single key or a prefix that matches no stored key, but is the path of a field in a stored document,
 /// this returns the key of that document.
@@ -58,7 +57,10 @@ pub(super) fn explain_field_path(state: &State, keys: KeyRange<'_>) -> Option<Me
 /// Fails if these keys name a field.
 pub(super) fn check_not_field_path(state: &State, keys: KeyRange<'_>) -> Result<(), Status> {
     match explain_field_path(state, keys) {
-        Some(message) => Err(crate::errors::refusal(Code::InvalidArgument, message)),
+        Some(message) => Err(cfgstore_server_base::errors::refusal(
+            Code::InvalidArgument,
+            message,
+        )),
         None => Ok(()),
     }
 }

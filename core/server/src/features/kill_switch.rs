@@ -15,10 +15,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cfgstore_flags::turned_off;
+use cfgstore_host::grpc::{Reply, Request, keys_text};
+use cfgstore_host::host::mirror::Mirror;
 use cfgstore_notify::one_line;
 use cfgstore_promotion::is_disabled_flag;
 use cfgstore_proto::cfgstore::v1::{self as pb, change_set_step::Kind};
 use cfgstore_releases::{Candidate, canary_key};
+use cfgstore_server_base::errors;
 use cfgstore_store::{Caller, Command, Consent, Intent, KeyRange, Publication, Record, State, Txn};
 use tonic::{Response, Status};
 
@@ -32,9 +35,6 @@ use super::change_sets::{ChangeSets, PlannedStep, records};
 use super::hosts::Hosts;
 use super::releases::{fleet::Fleet, steps::ReleasePlanner};
 use crate::context::Context;
-use crate::errors;
-use crate::grpc::{Reply, Request, keys_text};
-use crate::host::mirror::Mirror;
 
 #[derive(Clone)]
 pub(crate) struct KillSwitch {

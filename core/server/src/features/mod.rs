@@ -30,8 +30,9 @@ mod web_role;
 
 use std::sync::Arc;
 
+use cfgstore_host::host::mirror::Mirror;
+
 use crate::context::Context;
-use crate::host::mirror::Mirror;
 use crate::tasks::Tasks;
 
 /// The services of the features.

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Message, cause};
+use cfgstore_server_base::errors;
 use cfgstore_store::{
     APPROVER_PREFIX, Auth, AuthCommand, AuthTxn, Caller, Command, KeyRange, Permission, PermissionKind,
     Protection, READ_ONLY_VARIABLES, State, prefix_range_end,
@@ -18,7 +19,6 @@ use cfgstore_store::{
 use tonic::{Code, Status};
 
 use crate::context::Context;
-use crate::errors;
 use crate::secrets::grants::Grant;
 
 /// An invitation gets at most this many warnings of each kind.

@@ -11,9 +11,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use cfgstore_host::grpc::unread::bounded;
+use cfgstore_host::grpc::{Reply, Request, client_timeout};
 use cfgstore_os::User;
 use cfgstore_os::data_dir::{UNRECORDED_REVEALS, set_marker_file};
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_server_base::errors;
 use cfgstore_store::{Caller, Command, GapCause, Reveal, RevealGap, RevealReport, State};
 use tokio::sync::{Mutex, Notify};
 use tokio::task::spawn_blocking;
@@ -21,9 +24,6 @@ use tokio::time::{sleep, timeout};
 use tonic::{Response, Status};
 
 use crate::context::Context;
-use crate::errors;
-use crate::grpc::unread::bounded;
-use crate::grpc::{Reply, Request, client_timeout};
 use crate::tasks::Tasks;
 
 /// How long a reveal waits for the store to record it.

@@ -10,15 +10,16 @@ use std::sync::Arc;
 
 use cfgstore_client::cause;
 use cfgstore_common::person::USER_PREFIX;
+use cfgstore_host::grpc::Channel;
+use cfgstore_server_base::audit::Event;
+use cfgstore_server_base::errors;
 use cfgstore_store::{Auth, AuthCommand, Caller, Command, ROOT};
 use tonic::{Code, Status};
 
 use super::change_sets;
-use crate::audit::Event;
+use crate::admission;
 use crate::auth::LoginLimits;
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
-use crate::grpc::Channel;
-use crate::{admission, errors};
 
 /// The name of a login in the audit log.
 const AUDIT_CALL_NAME: &str = "single sign-on";

@@ -6,11 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cfgstore_host::host::mirror::Mirror;
+use cfgstore_host::host::rules::Rules;
 use cfgstore_store::{Caller, Command, FeatureLevel, Txn, WebRole};
 
 use crate::context::Context;
-use crate::host::mirror::Mirror;
-use crate::host::rules::Rules;
 use crate::tasks::Tasks;
 
 /// The pause after an attempt that has failed, for example because a member is down or runs an older version.

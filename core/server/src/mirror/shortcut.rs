@@ -6,25 +6,24 @@
 //! the recovery from a failure.
 //!
 //! Taking a lock creates a revision, but changes no key of the mirror, so the lock's holder
-//! [does not wait](crate::host::mirror::Mirror::revision_with_keys_of) for the mirror. Such revisions are batched for a
-//! moment, unless a reader [asks](crate::host::mirror::Mirror::hurry) for the newest one.
+//! [does not wait](cfgstore_host::host::mirror::Mirror::revision_with_keys_of) for the mirror. Such revisions are batched for a
+//! moment, unless a reader [asks](cfgstore_host::host::mirror::Mirror::hurry) for the newest one.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use cfgstore_host::host::lender::Lender;
+use cfgstore_host::host::member_changes::{publish_records, small_change_batch};
+use cfgstore_host::host::mirrors::Mirrors;
+use cfgstore_host::host::sync::{Watched, Watcher};
 use cfgstore_replica::Member;
-use cfgstore_store::{Auth, Record, State};
+use cfgstore_store::{Record, State};
 use futures_util::FutureExt;
 use futures_util::future::OptionFuture;
 use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
-
-use crate::host::lender::Lender;
-use crate::host::member_changes::{publish_records, small_change_batch};
-use crate::host::mirrors::Mirrors;
-use crate::host::sync::{Watched, Watcher};
 
 /// How long the mirror may lack a revision that changes none of its keys.
 const MAX_PUBLISH_DELAY: Duration = Duration::from_millis(5);

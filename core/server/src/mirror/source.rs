@@ -5,10 +5,21 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
+use cfgstore_host::host::applied_rights::{AppliedRights, KeyChangeDetector, MAX_KEY_WAIT};
+use cfgstore_host::host::member_changes::publish;
+use cfgstore_host::host::mirror::{MirrorThread, Source};
+use cfgstore_host::host::mirror_writer::MirrorWriter;
+use cfgstore_host::host::mirrors::{Mirrors, Rights};
+use cfgstore_host::host::role_keys::{keys_of_narrowed, keys_of_role};
+use cfgstore_host::host::rules::Rules;
+use cfgstore_host::host::saved::{RightsSource, last_restore};
+use cfgstore_host::host::shared::SharedHost;
+use cfgstore_host::host::sync::Watcher;
 use cfgstore_join::Node;
 use cfgstore_mirror::KeyRanges;
 use cfgstore_proto::cfgstore::v1::HostKeys;
 use cfgstore_replica::Member;
+use cfgstore_server_base::start_error::StartError;
 use cfgstore_store::{Auth, Caller, State, WebRole};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, OptionFuture};
@@ -17,19 +28,8 @@ use tokio::sync::watch;
 
 use super::shortcut::InlinePublisher;
 use crate::config::{Config, MirrorUse};
-use crate::host::applied_rights::{AppliedRights, KeyChangeDetector, MAX_KEY_WAIT};
-use crate::host::member_changes::publish;
-use crate::host::mirror::{MirrorThread, Source};
-use crate::host::mirror_writer::MirrorWriter;
-use crate::host::mirrors::{Mirrors, Rights};
-use crate::host::role_keys::{keys_of_narrowed, keys_of_role};
-use crate::host::rules::Rules;
-use crate::host::saved::{RightsSource, last_restore};
-use crate::host::shared::SharedHost;
-use crate::host::sync::Watcher;
 use crate::secrets::Secrets;
 use crate::secrets::grants::{group_may_read, main_mirror_gets_data_keys};
-use crate::start_error::StartError;
 
 /// Starts the mirror thread of a member. Returns after the first publish, unless the mirror is kept on
 /// demand.

@@ -25,13 +25,13 @@ use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX, MasterKeys, li
 use cfgstore_common::{IgnorePoison, join_abbreviated};
 use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_server_base::errors;
 use cfgstore_store::{Caller, Range, Record, SiteRole, State, prefix_range_end};
 use cfgstore_vocabulary::Warning;
 use tokio::sync::watch;
 use tonic::{Code, Status};
 
 use crate::config::Config;
-use crate::errors;
 use pending::{FailedRotations, PendingRedactions};
 pub(crate) use wording::locked_error;
 

@@ -4,9 +4,8 @@ use std::fmt::Display;
 use std::path::Path;
 
 use cfgstore_client::{ErrorCode, cause};
+use cfgstore_server_base::errors;
 use tonic::{Code, Status};
-
-use crate::errors;
 
 const UNLOCK_HINT: &str = "run `cfgctl env unlock FILE` with the recovery key. If that is lost, run `cfgctl env rotate ENV \
                            --recovery-key-lost`, and set the secrets again";

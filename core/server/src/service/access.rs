@@ -3,20 +3,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cfgstore_host::grpc::{Call, Reply, Request, Streaming};
+use cfgstore_host::host::role_keys::resolve_anonymous_role;
+use cfgstore_host::host::saved::last_restore;
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_server_base::audit::Event;
+use cfgstore_server_base::errors;
 use cfgstore_store::{Auth, AuthError, Caller, KeySet, State, WebRole};
 use futures_util::stream::{self, StreamExt};
 use tokio::sync::watch;
 use tonic::{Response, Status};
 
-use crate::audit::Event;
+use crate::admission;
 use crate::auth;
 use crate::context::Context;
-use crate::grpc::{Call, Reply, Request, Streaming};
-use crate::host::saved::last_restore;
 use crate::secrets::Secrets;
 use crate::secrets::grants::{Grant, is_local};
-use crate::{admission, errors};
 
 /// Limits on the roles in a request, which stay in memory as long as the stream.
 const MAX_ROLES: usize = 1_024;
@@ -189,7 +191,7 @@ fn report(auth: &Auth, caller: &Caller, roles: &[String]) -> Result<pb::WatchAcc
             roles: Some(vec![role.clone()]),
             ..caller.clone()
         };
-        auth::resolve_anonymous_role(auth, &mut narrowed);
+        resolve_anonymous_role(auth, &mut narrowed);
         Some(pb::RoleAccess {
             role: role.clone(),
             readable: readable(auth, &narrowed).ok()?,

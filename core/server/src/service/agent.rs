@@ -5,19 +5,19 @@ use std::time::Duration;
 
 use cfgstore_client::LockRefusal;
 use cfgstore_common::IgnorePoison;
+use cfgstore_host::grpc::{Call, Reply, Request, Streaming};
+use cfgstore_host::host::hold::{self, Abandoned, Claim, HoldEnd, HoldResponses, HoldStream, Holder};
+use cfgstore_host::host::mirror::Mirror;
+use cfgstore_host::host::rules::LocalAccess;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_replica::ReadError;
+use cfgstore_server_base::errors;
 use cfgstore_store::{LeaseGrant, State};
 use tokio::time::Instant;
 use tonic::{Code, Response, Status};
 
 use crate::auth;
 use crate::context::Context;
-use crate::errors;
-use crate::grpc::{Call, Reply, Request, Streaming};
-use crate::host::hold::{self, Abandoned, Claim, HoldEnd, HoldResponses, HoldStream, Holder};
-use crate::host::mirror::Mirror;
-use crate::host::rules::LocalAccess;
 use crate::secrets::grants::group_may_read;
 use crate::service::lock_queue::{self, QueueEntry};
 use crate::service::{lock_holders, session};

@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
+use cfgstore_host::grpc::unread::bounded;
+use cfgstore_host::grpc::{Reply, Request, keys_text};
+use cfgstore_host::host::mirror::Mirror;
 use cfgstore_proto::authpb::{self, permission::Type};
 use cfgstore_proto::etcdserverpb as pb;
+use cfgstore_server_base::errors;
 use cfgstore_store::{Access, AuthCommand, AuthError, KeyRange, Permission, PermissionKind, ROOT, Secret};
 use tonic::{Response, Status};
 
 use crate::admission;
 use crate::context::Context;
-use crate::errors;
 use crate::features::invitations::Invitations;
 use crate::features::secrets::rotation::{CausedBy, rotate_lost_keys};
 use crate::features::{change_sets, ready_roles, secrets, sign_on};
-use crate::grpc::unread::bounded;
-use crate::grpc::{Reply, Request, keys_text};
-use crate::host::mirror::Mirror;
 
 pub(super) struct Auth(
     pub Arc<Context>,

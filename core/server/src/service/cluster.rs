@@ -4,14 +4,14 @@
 use std::sync::Arc;
 
 use cfgstore_client::{ANCESTORS_HEADER, LEADER_HEADER};
+use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_replica::MemberInfo;
+use cfgstore_server_base::errors;
 use tonic::codegen::http::Uri;
 use tonic::{Response, Status};
 
 use crate::context::Context;
-use crate::errors;
-use crate::grpc::{Reply, Request};
 
 pub(super) struct Cluster(pub Arc<Context>);
 

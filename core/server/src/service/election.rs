@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
+use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_proto::v3electionpb as pb;
+use cfgstore_server_base::errors;
+use cfgstore_server_base::errors::mismatch;
 use cfgstore_store::{
     Access, Caller, Command, Compare, CompareTarget, DeleteRange, KeyRange, Outcome, Put, Txn, TxnOp,
 };
@@ -14,11 +17,7 @@ use crate::admission::Guard;
 use crate::auth;
 use crate::context::{Context, Done};
 use crate::convert;
-use crate::errors;
-use crate::errors::mismatch;
-use crate::grpc::{Reply, Request};
-use crate::service::lock_queue;
-use crate::service::session;
+use crate::service::{lock_queue, session};
 
 pub(super) struct Elections(pub Arc<Context>);
 

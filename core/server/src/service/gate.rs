@@ -5,6 +5,16 @@
 
 use std::sync::Arc;
 
+use cfgstore_host::grpc::request::Reader;
+use cfgstore_host::grpc::response::{self, ResponseBody};
+use cfgstore_host::grpc::unread::DeadlineBody;
+use cfgstore_host::grpc::{Backend, CALL_TIMEOUT, Call, Responding};
+use cfgstore_host::host::mirror::Mirror;
+use cfgstore_host::net::budget::MemoryBudget;
+use cfgstore_host::net::caller::Peer;
+use cfgstore_host::net::interruptible::Interruptible;
+use cfgstore_host::net::request_body::Counted;
+use cfgstore_server_base::errors;
 use futures_util::FutureExt;
 use futures_util::future::OptionFuture;
 use tokio::time::timeout;
@@ -17,17 +27,7 @@ use super::methods::{self, Content, Method, Services};
 use crate::admission::{self, OldClients, closed};
 use crate::auth::explain_refusal;
 use crate::context::Context;
-use crate::errors;
 use crate::features::Features;
-use crate::grpc::request::Reader;
-use crate::grpc::response::{self, ResponseBody};
-use crate::grpc::unread::DeadlineBody;
-use crate::grpc::{Backend, CALL_TIMEOUT, Call, Responding};
-use crate::host::mirror::Mirror;
-use crate::net::budget::MemoryBudget;
-use crate::net::caller::Peer;
-use crate::net::interruptible::Interruptible;
-use crate::net::request_body::Counted;
 use crate::rpc::{Needs, RPCS, Rpc};
 
 /// Metadata key with which a client requests an error, instead of waiting, when the member has no leader.

@@ -4,13 +4,13 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use cfgstore_host::grpc::{Reply, Request, Streaming};
 use cfgstore_proto::grpc::health::v1 as pb;
 use futures_util::{StreamExt, stream};
 use pb::health_check_response::ServingStatus;
 use tonic::{Response, Status};
 
 use crate::context::Context;
-use crate::grpc::{Reply, Request, Streaming};
 
 pub(super) struct Health(pub Arc<Context>);
 

@@ -7,7 +7,12 @@ mod turns;
 
 use std::sync::Arc;
 
+use cfgstore_host::grpc::unread::bounded;
+use cfgstore_host::grpc::{Call, Reply, Request};
+use cfgstore_host::host::mirror::Mirror;
 use cfgstore_proto::etcdserverpb as pb;
+use cfgstore_server_base::errors;
+use cfgstore_server_base::errors::mismatch;
 use cfgstore_store::{CheckLimits, Command, KeyRange, LeaseGrant, Outcome, Put, Txn, TxnOp};
 use prost::Message;
 use tonic::{Response, Status};
@@ -18,11 +23,6 @@ use crate::admission::Guard;
 use crate::auth;
 use crate::context::{Context, Done, INLINE_KEYS, PUT_COST_BYTES};
 use crate::convert;
-use crate::errors;
-use crate::errors::mismatch;
-use crate::grpc::unread::bounded;
-use crate::grpc::{Call, Reply, Request};
-use crate::host::mirror::Mirror;
 use crate::service::{expiring, session};
 
 pub(super) struct Kv {

@@ -3,7 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cfgstore_host::grpc::unread::bounded;
+use cfgstore_host::grpc::{Call, Reply, Request, Streaming};
 use cfgstore_proto::etcdserverpb as pb;
+use cfgstore_server_base::errors;
+use cfgstore_server_base::errors::mismatch;
 use cfgstore_store::{Command, Key, LeaseRevoke, Outcome};
 use futures_util::stream::ReadyChunks;
 use futures_util::{StreamExt, stream};
@@ -11,10 +15,6 @@ use tonic::{Response, Status};
 
 use crate::auth;
 use crate::context::{Context, Done};
-use crate::errors;
-use crate::errors::mismatch;
-use crate::grpc::unread::bounded;
-use crate::grpc::{Call, Reply, Request, Streaming};
 use crate::service::session;
 
 /// Maximum number of renewals of one stream that share a call to the leader.

@@ -3,9 +3,11 @@
 use std::pin::pin;
 use std::sync::Arc;
 
+use cfgstore_host::grpc::{Call, Reply, Request, Streaming};
 use cfgstore_proto::cfgstore::v1::take_response::State;
 use cfgstore_proto::cfgstore::v1::{LockHolders, TakeRequest, TakeResponse};
 use cfgstore_proto::v3lockpb as pb;
+use cfgstore_server_base::{errors, trace};
 use cfgstore_store::{Command, DeleteRange, LeaseGrant};
 use futures_util::{FutureExt, StreamExt, stream};
 use tokio::sync::mpsc;
@@ -14,9 +16,7 @@ use tonic::{Response, Status};
 
 use crate::admission::Guard;
 use crate::context::{Context, Done};
-use crate::grpc::{Call, Reply, Request, Streaming};
 use crate::service::{lock_holders, lock_queue, session};
-use crate::{errors, trace};
 
 pub(super) struct Locks(pub Arc<Context>);
 

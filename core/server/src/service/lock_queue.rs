@@ -14,7 +14,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_client::{LockKind, MAX_HOLDER_BYTES, ReadWriteClaim, sets_of_hold};
+use cfgstore_host::grpc::Call;
+use cfgstore_host::host::retry::retry_until_stopped;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
+use cfgstore_server_base::errors::mismatch;
+use cfgstore_server_base::{errors, trace};
 use cfgstore_store::{
     Caller, Command, Compare, CompareTarget, DeleteRange, KeyRange, LeaseGrant, Outcome, Put, Record, State,
     Txn, TxnOp, TxnOpOutcome, prefix_range_end,
@@ -25,11 +29,7 @@ use tonic::{Response, Status};
 
 use crate::admission::Guard;
 use crate::context::{Context, Done, PUT_COST_BYTES};
-use crate::errors;
-use crate::errors::mismatch;
-use crate::grpc::Call;
-use crate::host::retry::retry_until_stopped;
-use crate::trace;
+use crate::service::session;
 
 /// The pause between two looks at a caller of another kind that is about to be refused.
 const REFUSAL_POLL_INTERVAL: Duration = Duration::from_millis(5);

@@ -4,8 +4,12 @@ use std::sync::Arc;
 
 use cfgstore_client::Warning;
 use cfgstore_etcd_snapshot::STORAGE_VERSION;
+use cfgstore_host::grpc::{Reply, Request, Streaming};
 use cfgstore_proto::ErrorCode;
 use cfgstore_proto::etcdserverpb as pb;
+use cfgstore_server_base::config::ETCD_API_VERSION;
+use cfgstore_server_base::errors;
+use cfgstore_server_base::errors::mismatch;
 use cfgstore_store::{Alarm, AlarmChange, AlarmKind, Command, Outcome, codec};
 use pb::alarm_request::AlarmAction;
 use pb::downgrade_request::DowngradeAction;
@@ -14,11 +18,8 @@ use tonic::{Response, Status};
 use super::snapshot;
 use crate::admission::Guard;
 use crate::auth;
-use crate::config::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
+use crate::config::ETCD_CLUSTER_VERSION;
 use crate::context::{Context, Done};
-use crate::errors;
-use crate::errors::mismatch;
-use crate::grpc::{Reply, Request, Streaming};
 use crate::tasks::compaction_hashes::CompactionHash;
 use crate::tasks::hash_kv::{KvHash, hash_kv, hash_of_compaction};
 

@@ -3,6 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cfgstore_host::discovery;
+use cfgstore_host::grpc::request::{decode, decode_each};
+use cfgstore_host::grpc::response::{ResponseBody, encode, encode_each};
+use cfgstore_host::grpc::unread::LargeMessage;
+use cfgstore_host::grpc::{Call, Request, Streaming};
+use cfgstore_host::host::mirror::Mirror;
+use cfgstore_host::net::caller::Peer;
 use futures_util::Stream;
 use futures_util::future::BoxFuture;
 use prost::Message;
@@ -11,14 +18,7 @@ use tonic::{Response, Status};
 use super::{access, agent, auth, cluster, election, health, kv, lease, lock, maintenance};
 use crate::config::Config;
 use crate::context::Context;
-use crate::discovery;
 use crate::features::{Features, hosts, invitations};
-use crate::grpc::request::{decode, decode_each};
-use crate::grpc::response::{ResponseBody, encode, encode_each};
-use crate::grpc::unread::LargeMessage;
-use crate::grpc::{Call, Request, Streaming};
-use crate::host::mirror::Mirror;
-use crate::net::caller::Peer;
 use crate::rpc::Rpc;
 use crate::watch::WatchService;
 use crate::zookeeper::import;

@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cfgstore_proto::v3electionpb::LeaderResponse;
+use cfgstore_server_base::errors;
 use cfgstore_store::{Record, State};
 use futures_util::{Stream, stream};
 use tonic::Status;
 
 use crate::context::Context;
 use crate::convert;
-use crate::errors;
 use crate::service::lock_queue;
 use crate::watch::Interest;
 

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use cfgstore_host::host::retry::retry_until_stopped;
+use cfgstore_server_base::errors;
+use cfgstore_server_base::errors::mismatch;
 use cfgstore_store::{Caller, Command, CommandError, LeaseGrant, LeaseRevoke, Outcome};
 use cfgstore_vocabulary::etcd::EtcdError;
 use rand::RngExt;
 use tonic::Status;
 
 use crate::context::{Context, Done};
-use crate::errors;
-use crate::errors::mismatch;
-use crate::host::retry::retry_until_stopped;
 
 /// TTL of the lease that is created when the caller provides no lease. As in etcd, it is never renewed.
 const ORPHAN_TTL_SECS: i64 = 60;

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cfgstore_etcd_snapshot::{EtcdSnapshot, MemberEntry, STORAGE_VERSION, SnapshotSource};
+use cfgstore_host::grpc::unread::Finite;
 use cfgstore_proto::etcdserverpb::SnapshotResponse;
+use cfgstore_server_base::errors;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status};
 
 use crate::context::Context;
-use crate::errors;
-use crate::grpc::unread::Finite;
 
 type SnapshotStream = ReceiverStream<Result<SnapshotResponse, Status>>;
 

@@ -7,11 +7,11 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_server_base::workers::Workers;
 use cfgstore_store::State;
 use tokio::sync::Notify;
 
 use crate::tasks::hash_kv::{KvHash, hash_of_compaction};
-use crate::workers::Workers;
 
 /// Number of hashes to keep (as in etcd).
 const KEPT: usize = 10;

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::Duration;
 
+use cfgstore_server_base::runtime::ticks;
 use cfgstore_store::{Caller, Command, Compact, State};
 use tokio::time::Instant;
 
 use super::{LeaderTask, Tasks, Term};
 use crate::config::compaction::{AutoCompaction, BOUNDED_REVISIONS, HOUR};
 use crate::context::Context;
-use crate::runtime::ticks;
 
 const REVISIONS_EVERY: Duration = Duration::from_secs(300);
 const CHECK_EVERY: Duration = Duration::from_secs(1);

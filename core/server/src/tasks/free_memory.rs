@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::context::Context;
-use crate::runtime::ticks;
-use crate::sys;
+
+use cfgstore_server_base::runtime::ticks;
+use cfgstore_server_base::sys;
 
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 /// The checks after the latest compaction at which memory is released. While compactions follow each other

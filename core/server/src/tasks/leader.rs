@@ -7,12 +7,12 @@
 
 use std::time::Duration;
 
+use cfgstore_server_base::runtime::ticks;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::term::{Observer, Term};
 use crate::context::term::bind_to_term;
-use crate::runtime::ticks;
 
 /// The time between two checks of the leadership.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

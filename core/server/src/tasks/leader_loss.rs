@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cfgstore_server_base::runtime::ticks;
 use tokio::sync::watch;
 
 use crate::context::Context;
-use crate::runtime::ticks;
 
 /// Number of election timeouts without a leader after which these streams end (as in etcd).
 const MAX_ELECTION_TIMEOUTS: u32 = 3;

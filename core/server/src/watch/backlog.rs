@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::net::caller::WaitingBytes;
+use cfgstore_host::net::caller::WaitingBytes;
 
 /// Maximum size of the queued events per stream, per connection and per member.
 pub(super) const MAX_STREAM_BYTES: usize = 1 << 20;

@@ -1,6 +1,5 @@
 //! Dispatches new events to synced watches.
 
-use crate::net::caller::WaitingBytes;
 use std::collections::HashMap;
 use std::iter::Peekable;
 use std::pin::Pin;
@@ -9,6 +8,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use cfgstore_common::IgnorePoison;
+use cfgstore_host::net::caller::WaitingBytes;
 use cfgstore_store::{Changes, KeyRange, Record, State};
 use foldhash::fast::FixedState;
 use tokio::sync::{oneshot, watch};

@@ -1,10 +1,10 @@
 //! Encodes watch responses as gRPC messages, in fragments if they are too large and the client allows it.
 
 use cfgstore_proto::etcdserverpb::WatchResponse;
+use cfgstore_server_base::framing::HEAD_BYTES;
 use prost::Message;
 
 use super::event::SharedEvent;
-use crate::framing::HEAD_BYTES;
 
 /// The encoded size of `fragment: true`.
 const FRAGMENT_FLAG_BYTES: usize = 2;

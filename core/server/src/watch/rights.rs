@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
 
+use cfgstore_host::grpc::{Call, keys_text};
+use cfgstore_server_base::audit::Event;
+use cfgstore_server_base::errors;
 use cfgstore_store::{Auth, Caller, KeyRange, is_built_in_role};
 use futures_util::StreamExt;
 use tokio_stream::wrappers::WatchStream;
 use tonic::Status;
 
-use crate::audit::Event;
 use crate::auth::explain_refusal;
 use crate::context::Context;
-use crate::errors;
-use crate::grpc::{Call, keys_text};
 
 /// The caller of a stream, and the users and roles against which its watches were last checked.
 pub(super) struct Rights {

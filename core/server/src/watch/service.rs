@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cfgstore_host::grpc::{Reply, Request, Streaming};
 use cfgstore_proto::etcdserverpb::WatchRequest;
 use tonic::Response;
 
 use super::stream::WatchStream;
 use crate::context::Context;
-use crate::grpc::{Reply, Request, Streaming};
 
 pub(crate) struct WatchService(pub Arc<Context>);
 

@@ -10,7 +10,11 @@ use std::task::{Context as TaskContext, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use cfgstore_host::grpc::Call;
+use cfgstore_host::net::caller::WaitingBytes;
 use cfgstore_proto::etcdserverpb as pb;
+use cfgstore_server_base::errors;
+use cfgstore_server_base::runtime::ticks;
 use futures_util::Stream;
 use futures_util::stream::BoxStream;
 use pb::watch_request::RequestUnion;
@@ -30,10 +34,6 @@ use super::rights::Rights;
 use super::spec::Spec;
 use super::wake_flag::WakeFlag;
 use crate::context::Context;
-use crate::errors;
-use crate::grpc::Call;
-use crate::net::caller::WaitingBytes;
-use crate::runtime::ticks;
 
 /// The watch id in responses that reject a watch or apply to all watches.
 const NO_WATCH_ID: i64 = -1;

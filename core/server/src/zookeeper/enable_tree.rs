@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cfgstore_server_base::start_error::StartError;
 use cfgstore_store::Caller;
 use cfgstore_store::tree::TreeCommand;
 
 use crate::context::Context;
-use crate::start_error::StartError;
 
 /// Size of one step, which bounds how long it delays other writes.
 const SLICE_KEYS: u32 = 10_000;

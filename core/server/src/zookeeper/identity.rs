@@ -8,16 +8,16 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use cfgstore_host::net::connection::Connection;
+use cfgstore_server_base::audit::Event;
+use cfgstore_server_base::errors::{self, ClosedReason};
 use cfgstore_store::tree::{Id, MAX_IDS};
 use cfgstore_store::{Auth, AuthError, Caller, State};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
 use tonic::Code;
 
 use crate::admission;
-use crate::audit::Event;
 use crate::context::Context;
-use crate::errors::{self, ClosedReason};
-use crate::net::connection::Connection;
 
 /// The client name in the history and the audit log.
 const CLIENT: &str = "zookeeper";

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_server_base::errors;
 use cfgstore_store::tree::{
     AclEntry, Id, Import, ImportedNode, NodeView, Stat, TreeCommand, TreeError, TreeView, is_valid_path,
 };
@@ -10,8 +12,6 @@ use cfgstore_store::{CommandError, State};
 use tonic::{Response, Status};
 
 use crate::context::Context;
-use crate::errors;
-use crate::grpc::{Reply, Request};
 
 /// Bounds the time for which a batch occupies the applier.
 const MAX_BATCH_NODES: usize = 1000;

@@ -10,15 +10,15 @@
 use std::io;
 use std::sync::Arc;
 
+use cfgstore_host::listeners::{Socket, SocketContext, Stream};
+use cfgstore_host::net::budget::MemoryBudget;
+use cfgstore_host::net::connection::{Connection, TLS_HANDSHAKE};
+use cfgstore_host::net::dropped::DropCause;
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 
 use super::identity::Identity;
 use crate::context::Context;
-use crate::listeners::{Socket, SocketContext, Stream};
-use crate::net::budget::MemoryBudget;
-use crate::net::connection::{Connection, TLS_HANDSHAKE};
-use crate::net::dropped::DropCause;
 
 /// This much of the response to a word needs no memory budget. Every response without a list of clients is shorter.
 const UNBUDGETED_RESPONSE_BYTES: usize = 2_048;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cfgstore_os::now_unix_ms;
+use cfgstore_server_base::errors;
 use cfgstore_store::Caller;
 use cfgstore_store::tree::TreeCommand;
 use tonic::Status;
 
 use crate::context::Context;
-use crate::errors;
 use crate::tasks::{LeaderTask, Term};
 
 /// Number of nodes that one step examines.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cfgstore_server::{MemoryBudget, Share};
+use cfgstore_host::net::budget::{MemoryBudget, Share};
 
 use super::end::End;
 

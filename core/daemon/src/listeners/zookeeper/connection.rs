@@ -6,7 +6,7 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use cfgstore_server::Stream;
+use cfgstore_host::listeners::Stream;
 use cfgstore_server::zookeeper::{AuthFailure, Identity};
 use cfgstore_store::tree::TreeCommand;
 use cfgstore_zookeeper::{

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use cfgstore_server::ClosedReason;
+use cfgstore_server_base::errors::ClosedReason;
 use cfgstore_zookeeper::{DecodeError, ErrorCode};
 
 /// Why a connection ended. The protocol cannot report it, so it is only logged. The client sees a connection

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cfgstore_host::listeners::Stream;
 use cfgstore_replica::ReadError;
+use cfgstore_server::Context;
 use cfgstore_server::zookeeper::Identity;
-use cfgstore_server::{Context, Stream};
 use cfgstore_store::Caller;
 use cfgstore_store::tree::{Session, TreeCommand};
 use cfgstore_zookeeper::{ConnectRequest, ConnectResponse, LENGTH_BYTES, frame_length};

@@ -13,8 +13,10 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_host::net::budget::MemoryBudget;
 use cfgstore_replica::Member;
-use cfgstore_server::{Config, MemoryBudget, Workers};
+use cfgstore_server::Config;
+use cfgstore_server_base::workers::Workers;
 use cfgstore_store::State;
 use cfgstore_store::tree::{TreeEvent, TreeView};
 use tokio::sync::Notify;

@@ -7,8 +7,8 @@ use std::task::Waker;
 use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
-use cfgstore_server::ClosedReason;
 use cfgstore_server::zookeeper::Identity;
+use cfgstore_server_base::errors::ClosedReason;
 use cfgstore_store::State;
 use cfgstore_store::tree::{TreeEvent, TreeView};
 use cfgstore_zookeeper::WatchEvent;

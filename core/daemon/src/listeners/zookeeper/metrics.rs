@@ -4,7 +4,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use cfgstore_server::{Collector, Samples, catalog};
+use cfgstore_server_base::metrics::{Collector, Samples, catalog};
 
 use super::{ZooKeeper, words};
 

@@ -77,8 +77,13 @@ mod writes;
 
 use std::sync::Arc;
 
+use cfgstore_host::listeners::{Host, Listener, Socket};
+use cfgstore_host::net::budget::MemoryBudget;
+use cfgstore_host::net::port::Port;
+use cfgstore_server::Context;
 use cfgstore_server::zookeeper::{Identity, IncomingConnection, accept};
-use cfgstore_server::{Context, Host, HostConfig, Listener, MemoryBudget, Port, Socket, StartError};
+use cfgstore_server_base::config::HostConfig;
+use cfgstore_server_base::start_error::StartError;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 

@@ -13,7 +13,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
-use cfgstore_server::{Context, ticks};
+use cfgstore_server::Context;
+use cfgstore_server_base::runtime::ticks;
 use cfgstore_store::tree::SESSION_GRACE_SECS;
 use tokio::sync::Notify;
 

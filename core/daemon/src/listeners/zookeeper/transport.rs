@@ -14,7 +14,7 @@ use std::task::{self, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BytesMut};
-use cfgstore_server::Stream;
+use cfgstore_host::listeners::Stream;
 use cfgstore_zookeeper::{LENGTH_BYTES, frame_length};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 

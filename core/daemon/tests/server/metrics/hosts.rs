@@ -7,7 +7,8 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 use cfgstore_client::{Client, DeleteOptions, LockOptions};
-use cfgstore_server::{ListenAddress, MirrorUse};
+use cfgstore_server::MirrorUse;
+use cfgstore_server_base::config::ListenAddress;
 
 use super::{Page, reports};
 use crate::common::{TestServer, eventually};

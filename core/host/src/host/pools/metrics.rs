@@ -5,10 +5,10 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use cfgstore_mirror::workers::{DURATION_BOUNDS_US, EXCEPTIONS, MEMORY_BOUNDS_KIB, counter};
 use cfgstore_replica::Histogram;
+use cfgstore_server_base::metrics::{Samples, catalog};
 
 use super::totals::Pool;
 use crate::host::shared::SharedHost;
-use crate::metrics::{Samples, catalog};
 
 static DURATION_BOUNDS: LazyLock<Vec<f64>> = LazyLock::new(|| DURATION_BOUNDS_US.map(seconds).into());
 static MEMORY_BOUNDS: LazyLock<Vec<f64>> = LazyLock::new(|| MEMORY_BOUNDS_KIB.map(bytes).into());

@@ -4,7 +4,7 @@
 //! limits, and the name of a pool starts with that of its rule, which no worker can choose.
 
 mod metrics;
-pub(crate) mod series;
+pub mod series;
 mod totals;
 
 use std::path::Path;
@@ -22,6 +22,8 @@ use super::shared::SharedHost;
 use super::state::{HostState, MirrorState};
 use super::sync::Exclusive;
 
+const LOG: &str = "cfgstore_server::host::pools";
+
 /// Limits on the named pools of a page. That of a rule is lower, because receivers cut off a long list of
 /// metrics, and one rule must not displace the others.
 const MAX_POOLS: usize = 64;
@@ -29,10 +31,12 @@ const MAX_POOLS_OF_RULE: usize = 16;
 
 /// A pool that has processes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct PoolStatus {
+pub struct PoolStatus {
+    /// The name under which its workers count.
     pub name: String,
     /// The lowest revision that a running request holds, or else the newest one that was used.
     pub revision: i64,
+    /// The number of its processes.
     pub processes: u32,
 }
 
@@ -45,7 +49,9 @@ impl Pools {
     pub(super) fn open(&self, dir: &Path, options: &PublisherOptions) {
         match Page::open(dir, options) {
             Ok(page) => self.0.with(|totals| totals.follow(page)),
-            Err(error) => tracing::warn!(%error, "the PHP pools that read this mirror will have no metrics"),
+            Err(error) => {
+                tracing::warn!(target: LOG, %error, "the PHP pools that read this mirror will have no metrics")
+            }
         }
     }
 

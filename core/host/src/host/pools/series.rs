@@ -9,22 +9,23 @@ use cfgstore_proto::cfgstore::v1::{PoolTraffic, Traffic};
 
 use super::totals::OTHER;
 
-pub(crate) const STEP_SECS: u64 = 5;
+/// The time that one step of a series covers.
+pub const STEP_SECS: u64 = 5;
 /// The number of steps in the report of a host.
-pub(crate) const REPORTED_STEPS: u64 = 4;
+pub const REPORTED_STEPS: u64 = 4;
 /// The number of pools that are told apart. It includes [`OTHER`], which stands for further pools and those with long
 /// names.
-pub(crate) const MAX_SERIES: usize = super::MAX_POOLS + 1;
+pub const MAX_SERIES: usize = super::MAX_POOLS + 1;
 const MAX_NAME_BYTES: usize = 128;
 
 /// Returns the last step that has ended.
-pub(crate) fn last_completed_step() -> u64 {
+pub fn last_completed_step() -> u64 {
     cfgstore_os::now_unix_ms() / 1000 / STEP_SECS
 }
 
 /// The counts of all pools. It holds only the steps with requests, so it is empty without PHP.
 #[derive(Default)]
-pub(crate) struct Series {
+pub struct Series {
     /// The numbers of requests and of errors, by pool and step.
     pools: BTreeMap<String, BTreeMap<u64, [u32; 2]>>,
 }

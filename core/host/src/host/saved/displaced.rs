@@ -16,7 +16,7 @@ use cfgstore_proto::cfgstore::v1::{Restore, RestoredBackup};
 use cfgstore_store::State;
 
 /// Describes the restores from which a store comes, for its hosts. Returns `None` if there was none.
-pub(crate) fn last_restore(state: &State, cluster_id: u64) -> Option<Restore> {
+pub fn last_restore(state: &State, cluster_id: u64) -> Option<Restore> {
     let last = state.ancestors().last()?;
     let backups = state.ancestors().iter().map(|ancestor| RestoredBackup {
         cluster_id: ancestor.cluster_id,

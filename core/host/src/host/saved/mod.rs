@@ -19,9 +19,9 @@ use cfgstore_proto::cfgstore::v1::{HostOverride, Restore};
 
 use super::mirror_writer::MirrorWriter;
 use super::shared::SharedHost;
-pub(crate) use cfgstore_link_values::disk::survival::RightsSource;
+pub use cfgstore_link_values::disk::survival::RightsSource;
 use disk::CopyWriter;
-pub(crate) use displaced::last_restore;
+pub use displaced::last_restore;
 
 /// A folder with this mode admits only the server's own user.
 const OWNER_ONLY: AllowedReaders = AllowedReaders::Mode(0o700);
@@ -76,8 +76,9 @@ struct MirrorSnapshot {
 }
 
 /// The mirror thread's part of saving the copies. It takes the snapshots, and passes them to the [`CopyWriter`].
-pub(crate) struct SavedCopies {
+pub struct SavedCopies {
     host: Arc<SharedHost>,
+    /// Where the rights for the copies come from.
     pub authority: RightsSource,
     /// The last restore of the store from which the rights and keys come. The mirrors may still show an earlier store.
     pub restore: Option<Restore>,
@@ -92,7 +93,7 @@ pub(crate) struct SavedCopies {
 }
 
 impl SavedCopies {
-    pub fn new(host: &Arc<SharedHost>) -> SavedCopies {
+    pub(crate) fn new(host: &Arc<SharedHost>) -> SavedCopies {
         let on_disk = SavedFolder::environments_with_any_file(&host.layout.paths);
         SavedCopies {
             linked: on_disk.clone(),
@@ -106,7 +107,7 @@ impl SavedCopies {
     }
 
     /// Takes a snapshot of the mirrors, and has the copies brought in line with it.
-    pub fn update_from_mirrors<'a>(
+    pub(crate) fn update_from_mirrors<'a>(
         &mut self,
         mirrors: impl Iterator<Item = (SavedFolder, Option<&'a MirrorWriter>)>,
         is_current: bool,
@@ -223,7 +224,7 @@ impl SavedCopies {
 
     /// Looks for overrides, which give variables other values on this host, and notes them for the host's report.
     /// `cfgctl` writes them without telling the server.
-    pub fn report_overrides(&self, main: &MirrorWriter) {
+    pub(crate) fn report_overrides(&self, main: &MirrorWriter) {
         let paths = &self.host.layout.paths;
         let describe = |environment: Name| {
             let keyring = main.keys_of(environment.as_str()).and_then(Keyring::from_line);

@@ -30,7 +30,7 @@ const MAX_HEADER_FRAMES: usize = 8;
 
 /// The client's protocol, detected from the first bytes of its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Protocol {
+pub enum Protocol {
     /// Anything that does not start with the HTTP/2 preface.
     Http1,
     Http2,

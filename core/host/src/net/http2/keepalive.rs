@@ -4,10 +4,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_server_base::config::HostConfig;
 use h2::{Ping, PingPong};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::config::HostConfig;
+const LOG: &str = "cfgstore_server::net::http2::keepalive";
 
 /// The time at which a connection last received bytes. Clones share it.
 #[derive(Clone, Debug)]
@@ -35,7 +36,7 @@ pub(super) async fn unresponsive(last_read: LastRead, mut pings: PingPong, confi
             sleep(remaining).await;
         }
         let Ok(Ok(_)) = timeout(config.grpc_keepalive_timeout, pings.ping(Ping::opaque())).await else {
-            tracing::debug!("a client did not acknowledge a ping");
+            tracing::debug!(target: LOG, "a client did not acknowledge a ping");
             return;
         };
     }

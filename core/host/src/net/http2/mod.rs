@@ -18,6 +18,8 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use cfgstore_server_base::config::HostConfig;
+use cfgstore_server_base::stop::Stop;
 use futures_util::FutureExt;
 use futures_util::future::FusedFuture;
 use h2::server::SendResponse;
@@ -28,11 +30,9 @@ use tokio::time::sleep;
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Response, request};
 
-use crate::config::HostConfig;
 use crate::net::LINGER;
 use crate::net::caller::Peer;
 use crate::net::connection::Connection;
-use crate::stop::Stop;
 pub(super) use keepalive::LastRead;
 pub(super) use pace::ReadLimiter;
 pub(crate) use send::PIECE_BYTES;

@@ -21,7 +21,7 @@ use tonic::body::Body;
 const CHUNK_BYTES: usize = 4 << 10;
 
 /// Fills the body of a request, whether or not the service reads it.
-pub(super) struct Receiver {
+pub struct Receiver {
     inbox: Weak<Mutex<Inbox>>,
     arrival: OnceLock<Arc<Arrival>>,
 }

@@ -6,6 +6,7 @@ use std::task::{Context, Poll, ready};
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use cfgstore_server_base::framing;
 use h2::server::SendResponse;
 use h2::{Reason, SendStream};
 use http_body::{Body as _, Frame};
@@ -15,7 +16,6 @@ use tonic::codegen::http::{HeaderMap, Response};
 
 use super::MAX_UNSENT_BYTES;
 use super::unsent::{Leaving, Unsent};
-use crate::framing;
 use crate::net::SMALL_DATA_BYTES;
 
 /// A response checks whether the client is reading each time it has queued this much. Most responses end
@@ -183,7 +183,7 @@ mod tests {
     use tokio::io::AsyncWriteExt;
 
     use super::*;
-    use crate::config::HostConfig;
+    use cfgstore_server_base::config::HostConfig;
 
     /// The preface, settings with the largest window, the largest update of the connection's window, and a request.
     const REQUEST: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\

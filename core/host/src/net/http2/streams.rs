@@ -15,6 +15,8 @@ use cfgstore_common::IgnorePoison;
 use futures_util::future::BoxFuture;
 use tokio::task::coop;
 
+const LOG: &str = "cfgstore_server::net::http2::streams";
+
 /// The future that serves one stream.
 pub(super) type Serving<'a> = BoxFuture<'a, Result<(), h2::Error>>;
 
@@ -113,7 +115,9 @@ impl<'a> Streams<'a> {
             let poll = AssertUnwindSafe(|| future.as_mut().poll(&mut Context::from_waker(&slot.waker)));
             match catch_unwind(poll) {
                 Ok(Poll::Pending) => continue,
-                Ok(Poll::Ready(Err(error))) => tracing::debug!(%error, "a response was not completed"),
+                Ok(Poll::Ready(Err(error))) => {
+                    tracing::debug!(target: LOG, %error, "a response was not completed")
+                }
                 Ok(Poll::Ready(Ok(()))) | Err(_) => {}
             }
             slot.future = None;

@@ -10,11 +10,11 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
+use cfgstore_server_base::config::HostConfig;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::config::HostConfig;
 use crate::net::time_to_read;
 
 /// While the connections hold too much, data may wait for `1 / GRACE_SHARE` of the idle timeout.

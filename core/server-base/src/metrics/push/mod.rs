@@ -17,19 +17,22 @@ use crate::otlp::{Exporter, OtlpConfig, Signal};
 use crate::runtime::ticks;
 use crate::stop::Stop;
 
+const LOG: &str = "cfgstore_server::metrics::push";
+
 /// Datadog's agent aggregates over this time.
 const DOGSTATSD_INTERVAL: Duration = Duration::from_secs(10);
 /// The time by which the last push may delay a shutdown.
 const LAST_PUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// One task for each configured receiver. Dropping this aborts them.
-pub(crate) struct Pushing {
+pub struct Pushing {
     tasks: JoinSet<()>,
     stop: Arc<Stop>,
     _dropped: Arc<Dropped>,
 }
 
 impl Pushing {
+    /// Starts to push the metrics to the configured receivers.
     pub fn start(registry: &Registry, config: &MetricsConfig, otlp: &OtlpConfig) -> Pushing {
         let (stop, dropped) = (Arc::<Stop>::default(), Arc::<Dropped>::default());
         registry.register(&dropped);
@@ -67,7 +70,7 @@ impl Pushing {
         self.stop.stop();
         let ended = async { while self.tasks.join_next().await.is_some() {} };
         if timeout(LAST_PUSH_TIMEOUT, ended).await.is_err() {
-            tracing::info!("the last metrics were not delivered in time");
+            tracing::info!(target: LOG, "the last metrics were not delivered in time");
         }
     }
 }
@@ -102,8 +105,10 @@ async fn to_dogstatsd(registry: Registry, mut schedule: Schedule, client: Dogsta
         encoder = advanced;
         let sent = client.send(&lines).await;
         match (&sent, was_failing) {
-            (Err(error), false) => tracing::warn!(%error, "dropping metrics until DogStatsD accepts them"),
-            (Ok(()), true) => tracing::info!("DogStatsD accepts metrics again"),
+            (Err(error), false) => {
+                tracing::warn!(target: LOG, %error, "dropping metrics until DogStatsD accepts them")
+            }
+            (Ok(()), true) => tracing::info!(target: LOG, "DogStatsD accepts metrics again"),
             _ => {}
         }
         was_failing = sent.is_err();

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use cfgstore_common::namespace::{CANARY_PREFIX, CHANGE_PREFIX};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_releases::{Candidate, canary_key};
+use cfgstore_server_base::errors;
 use cfgstore_store::{
     Access, AlarmKind, AuthCommand, Caller, CheckLimits, Command, Compare, FeatureLevel, KeyRange, Record,
     State, prefix_range_end,
@@ -20,7 +21,6 @@ use super::role_guard::{self, RoleStep};
 use super::wording::{CopyKind, ExposureError, ExposureRemedy};
 use super::{proposal_lock, records};
 use crate::context::{Context, Done, MAX_PROPOSAL_ATTEMPTS};
-use crate::errors;
 use crate::features::history::edit;
 
 /// Fails if a role could read the records of the new change set `id`, but not all of its keys. The proposal must

@@ -28,6 +28,9 @@ mod wording;
 
 use std::sync::Arc;
 
+use cfgstore_host::grpc::Request;
+use cfgstore_host::grpc::unread::bounded;
+use cfgstore_host::host::mirror::Mirror;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{Caller, Command, State, Txn};
 use pb::change_set_step::Kind;
@@ -38,9 +41,6 @@ use tonic::{Response, Status};
 use super::history::edit;
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::fence;
-use crate::grpc::Request;
-use crate::grpc::unread::bounded;
-use crate::host::mirror::Mirror;
 pub(crate) use approvals::void_approvals;
 pub(crate) use confidential::change_auth;
 use view::ChangeSetView;
@@ -204,7 +204,10 @@ impl ChangeSets {
         let state = self.ctx.member.state();
         let caller = request.caller();
         let preview = move || {
-            let access = state.auth().access(&caller).map_err(crate::errors::of_auth)?;
+            let access = state
+                .auth()
+                .access(&caller)
+                .map_err(cfgstore_server_base::errors::of_auth)?;
             bounded(
                 timeline::preview_writes(&state, access, request.get_ref()),
                 IS_READ,
@@ -417,7 +420,7 @@ impl ChangeSets {
                 return Ok(pb::ChangeSet { revision, ..plan.set });
             }
         }
-        Err(crate::errors::contention(
+        Err(cfgstore_server_base::errors::contention(
             "other writes came first in each attempt; nothing was changed, try again",
         ))
     }

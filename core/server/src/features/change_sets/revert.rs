@@ -6,6 +6,7 @@
 
 use cfgstore_notify::one_line;
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_server_base::errors;
 use cfgstore_store::{Command, Intent, TxnOp};
 use pb::change_set_step::Kind;
 use tonic::Status;
@@ -15,7 +16,6 @@ use super::proposal::{ChangeSetDraft, ProposalChecks};
 use super::view::ChangeSetView;
 use super::wording::{self, RevertError};
 use super::{PlannedStep, period, records, steps};
-use crate::errors;
 
 /// Returns the revert of the view's change set as it would be stored, and a note on the fields that it leaves alone.
 pub fn draft_revert(

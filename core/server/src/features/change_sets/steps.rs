@@ -10,10 +10,12 @@
 
 use bytes::Bytes;
 use cfgstore_client::cause;
+use cfgstore_host::grpc::keys_text;
 use cfgstore_notify::one_line;
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_releases::release_key;
+use cfgstore_server_base::errors;
 use cfgstore_store::{Caller, Command, Compare, Consent, KeyRange, Publication, State as Store, Txn, TxnOp};
 use pb::change_set::State;
 use pb::change_set_step::Kind;
@@ -26,9 +28,7 @@ use super::view::ChangeSetView;
 use super::wording::StepError;
 use super::{PlannedStep, period, records, timeline};
 use crate::context::{Context, PUT_COST_BYTES};
-use crate::errors;
 use crate::features::{applied_files, history};
-use crate::grpc::keys_text;
 
 const MAX_COMMENT_BYTES: usize = 1_024;
 /// The history quotes this much of a description or a reason, because its comments are lines of at most 1,024 bytes.
@@ -92,7 +92,7 @@ pub fn find_violations(ctx: &Context, state: &Store, differences: &[pb::Differen
 pub fn check_schemas(ctx: &Context, view: &ChangeSetView<'_>) -> Result<(), Status> {
     let violations = find_violations(ctx, view.state, &view.differences);
     if violations.count > 0 {
-        return Err(crate::violations::violation_status(violations));
+        return Err(cfgstore_server_base::violations::violation_status(violations));
     }
     Ok(())
 }

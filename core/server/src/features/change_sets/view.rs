@@ -12,13 +12,13 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_server_base::errors;
 use cfgstore_store::{Access, Caller, Consent, KeyRange, Protection, Record, State};
 use prost::Message;
 use tonic::Status;
 
 use super::wording::PermissionError;
 use super::{period, records};
-use crate::errors;
 use crate::features::protection;
 
 const MAX_PAGE_SIZE: usize = 100;

@@ -5,15 +5,15 @@
 
 use bytes::Bytes;
 use cfgstore_client::{Message, cause};
+use cfgstore_host::grpc::keys_text;
 use cfgstore_notify::{one_line, rfc3339};
 use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_server_base::errors;
 use cfgstore_store::KeyRange;
 use tonic::{Code, Status};
 
 use super::period::{Collision, KeptField, KeptFields, LaterOutcome};
-use crate::errors;
-use crate::grpc::keys_text;
 
 const MAX_NAMED_FIELDS: usize = 5;
 const MAX_NAME_CHARS: usize = 120;

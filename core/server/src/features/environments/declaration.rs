@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use cfgstore_client::environment::{Declaration, Name};
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_server_base::errors;
 use cfgstore_store::{
     Caller, Command, Compare, CompareResult, DECLARED_PREFIX, KeyRange, Publication, State, Txn, TxnOp,
     prefix_range_end,
@@ -21,7 +22,6 @@ use tonic::{Code, Status};
 use super::wording::DeclarationError;
 use super::{import, visible_environments};
 use crate::context::variables::allowed_reserved_names;
-use crate::errors;
 use crate::features::change_sets::records::{self, put_or_delete, require_revision};
 use crate::features::descriptions;
 

@@ -21,8 +21,12 @@ mod wording;
 use std::sync::Arc;
 
 use cfgstore_client::environment::{MAX_VARIABLES, Name, Problem, check_name};
+use cfgstore_host::grpc::unread::bounded;
+use cfgstore_host::grpc::{Reply, Request};
+use cfgstore_host::host::mirror::Mirror;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
+use cfgstore_server_base::errors;
 use cfgstore_store::{Caller, Command, KeyRange, State, prefix_range_end};
 use tonic::{Response, Status};
 
@@ -31,12 +35,9 @@ use super::change_sets::view::ChangeSetView;
 use super::history::edit;
 use super::hosts::Hosts;
 use super::reveals::Reveals;
+use crate::auth;
 use crate::context::variables::{allowed_reserved_names, reveal_denied_error, variable_error};
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
-use crate::grpc::unread::bounded;
-use crate::grpc::{Reply, Request};
-use crate::host::mirror::Mirror;
-use crate::{auth, errors};
 use plan::VariablesPlan;
 
 /// The values of the argument `is_read` of [`bounded`], which limits the size of a response. When memory is short, a

@@ -13,12 +13,13 @@ use std::collections::BTreeSet;
 use cfgstore_client::environment::Declaration;
 use cfgstore_common::namespace::is_reserved;
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_server_base::errors;
 use cfgstore_store::{Intent, KeyRange, Record, Write};
 use tonic::Status;
 
 use super::wording::{OtherKeyError, WriteError};
+use crate::auth;
 use crate::context::variables::VariableWriter;
-use crate::{auth, errors};
 
 const MAX_KEYS: usize = 2_000;
 const MAX_LOGGED_KEY_BYTES: usize = 256;

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use cfgstore_client::environment::{MAX_VARIABLES, Name, Problem, Stored, Text, check_name};
 use cfgstore_client::seal::{Keyring, is_managed, managed_id};
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_server_base::errors;
 use cfgstore_store::{Caller, Command, Intent, KeyRange, Record, State, Txn, prefix_range_end};
 use cfgstore_write_warnings::is_secret_variable;
 use pb::variable_result::Kind as ResultKind;
@@ -25,13 +26,13 @@ use tonic::Status;
 use super::import::{self, FileLine, ImportRecord, MergeOutcome};
 use super::wording::WriteError;
 use super::{contention_error, declaration, other_keys};
+use crate::auth;
 use crate::context::variables::{VariableWriter, allowed_reserved_names, variable_error};
 use crate::context::{Context, PUT_COST_BYTES};
 use crate::features::change_sets::forecast::Forecast;
 use crate::features::change_sets::proposal::{ChangeSetDraft, check_description};
 use crate::features::change_sets::{self, records};
 use crate::secrets::MissingKeys;
-use crate::{auth, errors};
 
 /// The writes that one request would make, and their preconditions.
 #[derive(Default)]

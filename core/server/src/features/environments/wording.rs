@@ -7,11 +7,10 @@ use cfgstore_client::cause;
 use cfgstore_client::environment::Name;
 use cfgstore_common::join_abbreviated;
 use cfgstore_proto::ErrorCode;
+use cfgstore_server_base::errors;
 use cfgstore_vocabulary::release_0_6::IMPORT_CONFLICT_HINT;
 use cfgstore_vocabulary::{codes, error_detail};
 use tonic::{Code, Status};
-
-use crate::errors;
 
 const RETRY_HINT: &str = "look at its present value, and try again";
 

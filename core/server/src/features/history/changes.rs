@@ -5,15 +5,15 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
+use cfgstore_host::grpc::unread::Finite;
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_server_base::errors;
 use cfgstore_store::{ChangeFilter, KeyRange, LoggedChange, State};
 use futures_util::{Stream, StreamExt, stream};
 use tonic::{Response, Status};
 
 use super::to_wire;
 use crate::context::Context;
-use crate::errors;
-use crate::grpc::unread::Finite;
 use crate::watch::Interest;
 
 pub(super) type ChangeStream = Pin<Box<dyn Stream<Item = Result<pb::ChangesResponse, Status>> + Send>>;

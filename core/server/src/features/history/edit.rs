@@ -12,6 +12,7 @@ use bytes::Bytes;
 use cfgstore_client::cause;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
+use cfgstore_server_base::errors;
 use cfgstore_store::{
     CheckLimits, Command, Compare, CompareResult, CompareTarget, DeleteRange, KeyRange, Outcome, Put, Record,
     Rollback, State, Txn, TxnOp, Write,
@@ -20,7 +21,7 @@ use tonic::{Code, Status};
 
 use crate::context::PUT_COST_BYTES;
 use crate::features::applied_files;
-use crate::{errors, fence};
+use crate::fence;
 
 /// Maximum number of entries in one apply, and of its records of files.
 pub(super) const MAX_ENTRIES: usize = 100_000;
@@ -164,7 +165,7 @@ pub(crate) fn was_applied(outcome: &Outcome) -> Result<bool, Status> {
     match outcome {
         Outcome::Txn(outcome) => Ok(outcome.succeeded),
         Outcome::Rollback => Ok(true),
-        other => Err(crate::errors::mismatch(other)),
+        other => Err(cfgstore_server_base::errors::mismatch(other)),
     }
 }
 

@@ -7,8 +7,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cfgstore_client::paths::prefix::is_open_ended;
+use cfgstore_host::grpc::unread::{MAX_RESPONSE_BYTES, bounded};
+use cfgstore_host::grpc::{Reply, Request, keys_text};
+use cfgstore_host::host::mirror::Mirror;
+use cfgstore_host::net::caller::Peer;
 use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_server_base::errors;
 use cfgstore_store::{
     Access, AuthError, Caller, Command, KeyRange, LoggedChange, MAX_CHANGE_LOG_BYTES, Retention,
     RetentionScope, SetRetention, State, prefix_range_end,
@@ -18,11 +23,6 @@ use tonic::{Code, Response, Status};
 use crate::admission::Guard;
 use crate::auth;
 use crate::context::Context;
-use crate::errors;
-use crate::grpc::unread::{MAX_RESPONSE_BYTES, bounded};
-use crate::grpc::{Reply, Request, keys_text};
-use crate::host::mirror::Mirror;
-use crate::net::caller::Peer;
 use changes::ChangeStream;
 use edit::{Edit, MAX_ENTRIES};
 

@@ -26,6 +26,8 @@ use cfgstore_client::fleet::REPORT_INTERVAL;
 use cfgstore_common::IgnorePoison;
 use cfgstore_os::data_dir::HOSTS;
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_server_base::runtime::ticks;
+use cfgstore_server_base::workers::Workers;
 use prost::Message;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
@@ -33,8 +35,6 @@ use tokio::time::{sleep, timeout};
 
 use super::Hosts;
 use super::table::{MAX_AWAITED_AGE, MAX_HOSTS, ReceivedReport};
-use crate::runtime::ticks;
-use crate::workers::Workers;
 
 /// Limits the reports of a roster that include their pools and traffic, so that it fits into a notice.
 const MAX_DETAILED_BYTES: usize = 4 << 20;

@@ -9,14 +9,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cfgstore_host::host::pools::series::MAX_SERIES;
+use cfgstore_host::host::report::{MAX_REPORT_BYTES, MAX_REPORTED_POOLS};
 use cfgstore_proto::cfgstore::v1::{HostReport, KnownHost};
 use cfgstore_releases::MAX_RELEASES;
+use cfgstore_server_base::config::MAX_LABELS;
 use prost::Message;
 use tonic::Status;
-
-use crate::config::MAX_LABELS;
-use crate::host::pools::series::MAX_SERIES;
-use crate::host::report::{MAX_REPORT_BYTES, MAX_REPORTED_POOLS};
 
 pub(super) const MAX_HOSTS: usize = 10_000;
 /// Longer texts are cut, which bounds the roster.

@@ -12,10 +12,10 @@
 
 use std::collections::HashMap;
 
+use cfgstore_host::host::pools::series::{REPORTED_STEPS, STEP_SECS, Series};
 use cfgstore_proto::cfgstore::v1 as pb;
 
 use super::table::{MAX_HOSTS, ReceivedReport};
-use crate::host::pools::series::{REPORTED_STEPS, STEP_SECS, Series};
 
 /// The number of steps in half an hour.
 const KEPT_STEPS: u64 = 30 * 60 / STEP_SECS;
@@ -108,7 +108,7 @@ impl ClusterTraffic {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::pools::series::MAX_SERIES;
+    use cfgstore_host::host::pools::series::MAX_SERIES;
 
     fn report(instance: u64, pool: &str, last: u64, requests: &[u32]) -> ReceivedReport {
         let pools = vec![pb::PoolTraffic {

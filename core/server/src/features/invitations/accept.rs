@@ -2,6 +2,7 @@
 //!
 //! The caller has no login yet, so the secret is the only proof, and the server acts with its own rights.
 
+use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_join::pb;
 use cfgstore_store::{AuthCommand, AuthTxn, Caller, State};
 use tonic::{Response, Status};
@@ -10,7 +11,6 @@ use super::Invitations;
 use super::records::{self, InvitationRecord, InvitationStage};
 use super::wording::AcceptError;
 use crate::features::change_sets::void_approvals;
-use crate::grpc::{Reply, Request};
 
 /// Returns the invitation under `key` if it can be accepted now, and otherwise tells the person why not.
 fn find_usable(state: &State, cluster_id: u64, key: &[u8]) -> Result<InvitationRecord, Status> {

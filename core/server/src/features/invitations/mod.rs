@@ -14,7 +14,9 @@ use std::sync::Arc;
 
 use cfgstore_client::environment::Name;
 use cfgstore_common::namespace::INVITE_PREFIX;
+use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_join::{now, pb};
+use cfgstore_server_base::errors;
 use cfgstore_store::{
     AuthCommand, AuthTxn, Caller, CheckLimits, Command, Compare, CompareResult, Outcome, State, Txn,
     prefix_range_end,
@@ -28,8 +30,6 @@ use super::join::Join;
 use super::ready_roles::{self, ReadyRole};
 use super::sign_on::names;
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
-use crate::errors;
-use crate::grpc::{Reply, Request};
 
 pub(crate) const MAX_MESSAGE_BYTES: usize = 2 << 10;
 const DEFAULT_TTL_SECS: u64 = 7 * 86_400;

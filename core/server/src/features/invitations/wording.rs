@@ -1,9 +1,8 @@
 //! The errors of invitations, the links with which people create their own user, with their gRPC codes and messages.
 
 use cfgstore_client::{Message, cause};
+use cfgstore_server_base::errors::refusal;
 use tonic::{Code, Status};
-
-use crate::errors::refusal;
 
 /// Why an invitation cannot be created or revoked.
 pub enum InvitationError {

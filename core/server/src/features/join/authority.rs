@@ -16,7 +16,9 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, UNIX_EPOCH};
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_join::{Address, Authorities, Keychain, Kind, Node, enroll, pb};
+use cfgstore_server_base::runtime::ticks;
 use cfgstore_store::AuthCommand;
 use cfgstore_tls::UnverifiedCertificate;
 use futures_util::StreamExt;
@@ -25,8 +27,6 @@ use tonic::{Response, Status};
 
 use super::records::{self, JoinRecords};
 use super::{Join, registered_kind, status_from_error};
-use crate::grpc::{Reply, Request};
-use crate::runtime::ticks;
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -336,6 +336,6 @@ async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> cfgstore_client::Result<T> + Send + 'static,
 ) -> Result<T, Status> {
     let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|_| crate::errors::stopped())?
+    done.map_err(|_| cfgstore_server_base::errors::stopped())?
         .map_err(status_from_error)
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use cfgstore_join::{Kind, now};
+use cfgstore_server_base::errors;
 use cfgstore_store::{
     AuthCommand, AuthError, AuthTxn, Caller, CheckLimits, Command, CommandError, Compare, CompareTarget,
     DeleteRange, Outcome, Record, State, Txn, TxnOp,
@@ -17,7 +18,6 @@ use super::nodes::decryptable_environments;
 use super::records::{self, Identity, JoinRecords, JoinStage, TokenRecord};
 use super::tokens::DAY_SECS;
 use super::{Join, absent};
-use crate::errors;
 use crate::features::secrets::rotation::{CausedBy, rotate_keys};
 use crate::tasks::{LeaderTask, LeaderTime, Term};
 

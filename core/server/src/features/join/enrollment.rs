@@ -11,7 +11,9 @@
 
 use std::time::Duration;
 
+use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_join::{Address, Kind, Token, check_name, dial, enroll, now, pb};
+use cfgstore_server_base::errors;
 use cfgstore_store::Caller;
 use cfgstore_tls::{PublicKey, UnverifiedCertificate};
 use futures_util::future::join_all;
@@ -21,9 +23,7 @@ use tonic::{Response, Status};
 use super::records::{self, Identity, JoinRecords, JoinStage, TokenRecord};
 use super::wording::{JoinError, TokenError};
 use super::{Join, status_from_error};
-use crate::errors;
 use crate::features::sign_on;
-use crate::grpc::{Reply, Request};
 
 const MAX_MEMBERS: usize = 9;
 pub(super) const MAX_HOSTS: usize = 5_000;

@@ -26,6 +26,7 @@ use std::sync::{Arc, Mutex};
 
 use cfgstore_client::{Error, ErrorKind};
 use cfgstore_common::IgnorePoison;
+use cfgstore_host::host::mirror::Mirror;
 use cfgstore_join::{IdentityFolder, Keychain, Node};
 use cfgstore_store::{AuthCommand, Caller};
 use tonic::{Code, Status};
@@ -34,7 +35,6 @@ use super::change_sets;
 use super::hosts::Hosts;
 use crate::auth::LoginLimits;
 use crate::context::Context;
-use crate::host::mirror::Mirror;
 use crate::tasks::Tasks;
 
 /// At most this many attempts from one network address run at the same time.

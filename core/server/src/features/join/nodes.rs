@@ -10,8 +10,10 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use cfgstore_client::environment::Name;
+use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_join::{Address, Kind, Node, check_name, enroll, pb};
 use cfgstore_replica::MemberInfo;
+use cfgstore_server_base::errors;
 use cfgstore_store::{AuthCommand, Caller, ROOT, State};
 use futures_util::future::join_all;
 use tonic::{Response, Status};
@@ -19,10 +21,8 @@ use tonic::{Response, Status};
 use super::records::{self, Identity, JoinRecords, JoinStage};
 use super::wording::MembershipError;
 use super::{Join, status_from_error};
-use crate::errors;
 use crate::features::secrets::rotation::{CausedBy, rotate_keys};
 use crate::features::{secrets, sign_on, status::probe};
-use crate::grpc::{Reply, Request};
 use crate::secrets::grants::Grant;
 
 /// How the record of a deleted node is removed.

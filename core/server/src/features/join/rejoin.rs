@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use cfgstore_client::environment::Name;
 use cfgstore_join::{Address, Kind, enroll, now, pb};
 use cfgstore_replica::MemberInfo;
+use cfgstore_server_base::errors::{self, refusal};
 use cfgstore_store::{AuthCommand, Caller, READ_ONLY_VARIABLES, ROOT, State};
 use tonic::{Code, Status};
 
@@ -23,7 +24,6 @@ use super::records::{self, Identity, JoinRecords, TokenRecord};
 use super::roles::ALL_KEYS_ROLE;
 use super::wording::{JoinError, MembershipError, TokenError};
 use super::{Join, status_from_error};
-use crate::errors::{self, refusal};
 use crate::features::secrets::rotation::{CausedBy, rotate_lost_keys};
 use crate::features::{sign_on, status::probe};
 use crate::secrets::grants::Grant;

@@ -119,7 +119,7 @@ impl Join {
         }
         // Without a role, the token would get all keys.
         if roles.is_empty() {
-            return Err(crate::errors::contention(format!(
+            return Err(cfgstore_server_base::errors::contention(format!(
                 "{environment} was deleted meanwhile"
             )));
         }

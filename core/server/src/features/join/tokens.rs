@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::SeqCst;
 
 use cfgstore_common::person::USER_PREFIX;
+use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_join::{Address, HOST_USER_PREFIX, Kind, Token, now, pb};
 use cfgstore_store::{AuthCommand, Caller, ROOT, State};
 use tonic::{Response, Status};
@@ -22,7 +23,6 @@ use super::wording::{TokenError, TokenRequestError};
 use crate::features::ready_roles::{self, MissingRoles};
 use crate::features::secrets::rotation::{CausedBy, rotate_keys};
 use crate::features::{secrets, sign_on};
-use crate::grpc::{Reply, Request};
 use crate::secrets::grants::Grant;
 
 pub(super) const HOUR_SECS: u64 = 3_600;

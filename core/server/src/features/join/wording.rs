@@ -5,10 +5,9 @@ use std::collections::BTreeSet;
 use cfgstore_client::cause;
 use cfgstore_join::{Address, Kind};
 use cfgstore_proto::ErrorCode;
+use cfgstore_server_base::errors::refusal;
 use cfgstore_vocabulary::release_0_6::UNKNOWN_TOKEN;
 use tonic::{Code, Status};
-
-use crate::errors::refusal;
 
 /// Why a request for a token is malformed.
 pub enum TokenRequestError {

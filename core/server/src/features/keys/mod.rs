@@ -8,17 +8,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cfgstore_client::browse::{Listing, Next, Search, Span, Spans};
+use cfgstore_host::grpc::unread::bounded;
+use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_server_base::errors;
+use cfgstore_server_base::workers::Workers;
 use cfgstore_store::{Caller, KeyRange, MAX_KEY_BYTES, Range, RangeOutcome, State};
 use tokio::sync::Semaphore;
 use tonic::{Code, Status};
 
 use crate::auth;
 use crate::context::Context;
-use crate::errors;
-use crate::grpc::unread::bounded;
-use crate::grpc::{Reply, Request};
-use crate::workers::Workers;
 
 /// Maximum number of searches that run or wait for a thread.
 const MAX_CONCURRENT_SEARCHES: usize = 16;
@@ -148,8 +148,8 @@ fn search_page(
     caller: &Caller,
     request: &pb::SearchKeysRequest,
 ) -> Result<pb::SearchKeysResponse, Status> {
-    let mut search =
-        Search::new(request).map_err(|error| crate::errors::refusal(Code::InvalidArgument, error.exact()))?;
+    let mut search = Search::new(request)
+        .map_err(|error| cfgstore_server_base::errors::refusal(Code::InvalidArgument, error.exact()))?;
     let revision = match request.revision {
         ..=0 => state.revision(),
         past => past,

@@ -1,13 +1,13 @@
 //! The errors and comments of the kill switch, which turns a protected feature flag off without a review.
 
 use cfgstore_client::cause;
+use cfgstore_host::grpc::keys_text;
 use cfgstore_notify::one_line;
+use cfgstore_server_base::errors::refusal;
 use cfgstore_store::KeyRange;
 use tonic::{Code, Status};
 
-use crate::errors::refusal;
 use crate::features::change_sets::steps::EXCERPT_CHARS;
-use crate::grpc::keys_text;
 
 /// The effects name at most this many change sets that the kill switch stops.
 const MAX_NAMED_CHANGE_SETS: usize = 10;

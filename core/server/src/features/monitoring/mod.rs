@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use cfgstore_replica::Stall;
+use cfgstore_server_base::metrics::{Collector, Page, Samples, catalog};
 use cfgstore_store::{AlarmKind, ChangeFilter, KeyRange, State};
 
 use crate::context::Context;
-use crate::metrics::{Collector, Page, Samples, catalog};
 use crate::tasks::Tasks;
 
 pub(super) fn start(ctx: &Arc<Context>, tasks: &mut Tasks) {

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_replica::Member;
+use cfgstore_server_base::metrics::{Collector, Samples, catalog};
+use cfgstore_server_base::runtime::ticks;
 use cfgstore_store::{KeyRange, Record, State, prefix_range_end};
 
 use crate::context::Context;
-use crate::metrics::{Collector, Samples, catalog};
-use crate::runtime::ticks;
 
 /// Interval at which the history is read between collections, to stay ahead of compactions.
 const INTERVAL: Duration = Duration::from_millis(250);

@@ -2,7 +2,8 @@
 //! that they survive elections.
 
 use super::Notifier;
-use crate::metrics::{Collector, Samples, catalog};
+
+use cfgstore_server_base::metrics::{Collector, Samples, catalog};
 
 impl Collector for Notifier {
     fn collect(&self, samples: &mut Samples) {

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cfgstore_host::grpc::{Reply, Request, keys_text};
 use cfgstore_notify::{Email, Failure, Kind, Rule, Slack, Target, Webhook};
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
@@ -18,7 +19,6 @@ use tonic::{Response, Status};
 
 use super::history::messages_between;
 use super::{Notifier, events};
-use crate::grpc::{Reply, Request, keys_text};
 
 /// Time limit for resending dead letters in one call. The remaining ones need another call.
 const RETRY_FOR: Duration = Duration::from_secs(3);

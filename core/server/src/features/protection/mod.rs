@@ -13,7 +13,9 @@ use std::sync::Arc;
 use cfgstore_client::cause;
 use cfgstore_client::paths::prefix::is_open_ended;
 use cfgstore_common::namespace::is_reserved;
+use cfgstore_host::grpc::{Reply, Request, keys_text};
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_server_base::errors;
 use cfgstore_store::{
     Auth, Caller, Command, DeleteRange, KeyRange, Protection, Put, ROOT, State, Txn, TxnOp, prefix_range_end,
 };
@@ -22,9 +24,8 @@ use tonic::{Code, Response, Status};
 use self::wording::RuleError;
 use super::fields;
 use super::ready_roles::MissingRoles;
+use crate::auth;
 use crate::context::{Context, PUT_COST_BYTES};
-use crate::grpc::{Reply, Request, keys_text};
-use crate::{auth, errors};
 
 const MAX_APPROVALS: u32 = 5;
 /// The prefix is limited because errors quote it, and must fit into an HTTP header.

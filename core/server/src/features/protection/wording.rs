@@ -1,10 +1,10 @@
 //! The errors and warnings about the rules of protected prefixes.
 
+use cfgstore_host::grpc::keys_text;
 use cfgstore_store::KeyRange;
 use tonic::Status;
 
 use crate::features::ready_roles::APPROVER;
-use crate::grpc::keys_text;
 
 /// Why a rule of protection cannot be set.
 pub enum RuleError<'a> {

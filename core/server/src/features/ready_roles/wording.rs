@@ -3,10 +3,10 @@
 
 use cfgstore_client::cause;
 use cfgstore_client::environment::Name;
+use cfgstore_server_base::errors;
 use tonic::{Code, Status};
 
 use super::{APPROVER, EDITOR, RoleWarning};
-use crate::errors;
 
 impl RoleWarning<'_> {
     pub(super) fn to_text(&self, scope: &Name) -> String {

@@ -22,6 +22,7 @@ use cfgstore_client::seal::is_managed;
 use cfgstore_common::namespace::REDACTION_KEY;
 use cfgstore_common::redacted::placeholder;
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_server_base::errors;
 use cfgstore_store::{Caller, CheckLimits, Command, CommandError, KeyRange, Record, Redaction, State};
 use prost::Message;
 use tokio::time::sleep;
@@ -30,7 +31,6 @@ use tonic::Status;
 use super::{RedactionPlan, StoredEntries, find_change_set_entries};
 use crate::context::variables::VariableWriter;
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
-use crate::errors;
 use crate::features::applied_files;
 use crate::features::change_sets::records;
 

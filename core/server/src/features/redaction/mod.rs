@@ -28,8 +28,10 @@ use cfgstore_client::seal::{is_envelope, is_managed};
 use cfgstore_common::namespace::{CHANGE_PREFIX, REDACTION_KEY, is_reserved};
 use cfgstore_common::quoted_key;
 use cfgstore_common::redacted::placeholder;
+use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_releases::canary_key;
+use cfgstore_server_base::errors;
 use cfgstore_store::{
     Caller, CheckLimits, Command, KeyRange, Record, Redaction, RedactionScope, State, prefix_range_end,
 };
@@ -40,8 +42,6 @@ use super::applied_files;
 use super::change_sets::records;
 use super::environments::import;
 use crate::context::Context;
-use crate::errors;
-use crate::grpc::{Reply, Request};
 use crate::tasks::Tasks;
 
 /// How long the response waits until this member has replaced its files that contain the old values. It is below the

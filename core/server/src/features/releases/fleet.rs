@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 
 use cfgstore_client::fleet::REPORT_INTERVAL;
 use cfgstore_common::printable;
+use cfgstore_host::host::releases::counts_to_wire;
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_releases::comparison::compare;
@@ -32,7 +33,6 @@ use super::plan::ReleasePlan;
 use super::wording;
 use crate::features::change_sets::view::ChangeSetView;
 use crate::features::hosts::{Hosts, ReceivedReport, caller_for_host};
-use crate::host::releases::counts_to_wire;
 
 /// A host that has been silent for longer is not alive.
 const LIVENESS_TIMEOUT: Duration = REPORT_INTERVAL.saturating_mul(2);

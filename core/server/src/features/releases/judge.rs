@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use cfgstore_releases::Group;
 use cfgstore_releases::judge::{Counts, FAILURE_RATE_WINDOW, Observations, Tally, Verdict};
+use cfgstore_server_base::workers::Workers;
 use cfgstore_store::{Caller, State};
 use tonic::{Code, Status};
 
@@ -22,7 +23,6 @@ use crate::features::change_sets::steps::{check_schemas, comment_with_cause};
 use crate::features::change_sets::view::ChangeSetView;
 use crate::features::change_sets::{PlannedStep, confidential};
 use crate::tasks::{LeaderTask, Term};
-use crate::workers::Workers;
 
 /// The time between two polls while a release runs. It adds to the time until a withdrawal.
 const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(100);

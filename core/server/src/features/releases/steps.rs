@@ -14,6 +14,7 @@ use cfgstore_common::namespace::RELEASE_PREFIX;
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_releases::{Candidate, MAX_RELEASES, RunningStep, Share, canary_key, release_key};
+use cfgstore_server_base::errors;
 use cfgstore_store::{
     Command, Compare, CompareResult, CompareTarget, KeyRange, Publication, State as Store, Txn, TxnOp,
     prefix_range_end,
@@ -27,7 +28,6 @@ use super::fleet::Fleet;
 use super::plan::ReleasePlan;
 use super::wording::ReleaseError;
 use crate::context::PUT_COST_BYTES;
-use crate::errors;
 use crate::features::change_sets::view::ChangeSetView;
 use crate::features::change_sets::{PlannedStep, confidential, period, records, steps};
 

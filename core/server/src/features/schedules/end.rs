@@ -5,6 +5,7 @@
 //! delayed, and the cancellation of an end.
 
 use cfgstore_proto::cfgstore::v1::{self as pb, change_set_step::Kind};
+use cfgstore_server_base::errors;
 use cfgstore_store::{
     Caller, Command, Compare, CompareResult, CompareTarget, Consent, KeyRange, PROTECT_PREFIX, Protection,
     ProtectionError, Publication, State, Txn, prefix_range_end,
@@ -14,7 +15,6 @@ use tonic::Status;
 
 use super::wording::{self, ScheduleError};
 use crate::context::PUT_COST_BYTES;
-use crate::errors;
 use crate::features::change_sets::view::ChangeSetView;
 use crate::features::change_sets::{PlannedStep, period, records, steps};
 

@@ -18,6 +18,7 @@ mod wording;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::codec::encode_command;
@@ -32,7 +33,6 @@ use super::change_sets::view::ChangeSetView;
 use super::change_sets::{ChangeSets, PlannedStep, records, steps};
 use super::releases::Releases;
 use crate::context::{Context, PUT_COST_BYTES};
-use crate::grpc::{Reply, Request};
 use crate::tasks::Tasks;
 
 const DAY_MS: u64 = 24 * 3_600_000;

@@ -14,6 +14,7 @@ use std::time::Duration;
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1::{self as pb, change_set_step::Kind};
 use cfgstore_releases::{ScheduleVerdict, ScheduledTime};
+use cfgstore_server_base::workers::Workers;
 use cfgstore_store::{AlarmKind, Caller, KeyRange, State};
 use tokio::time::Instant;
 use tonic::{Code, Status};
@@ -23,7 +24,6 @@ use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::features::change_sets::view::ChangeSetView;
 use crate::features::change_sets::{PlannedStep, period, proposal_lock, records, steps};
 use crate::tasks::{LeaderTask, Term};
-use crate::workers::Workers;
 
 /// The time between two checks of the clock. A step can be this much later than scheduled.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

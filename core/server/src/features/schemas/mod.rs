@@ -5,8 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cfgstore_client::cause;
 use cfgstore_common::namespace::CANARY_PREFIX;
+use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_schema::{MAX_VIOLATIONS, Pattern, Rule, Schema, Schemas, Steps};
+use cfgstore_server_base::workers::Cancellation;
+use cfgstore_server_base::{errors, violations};
 use cfgstore_store::{Access, Command, CommandError, KeyRange, Range, SchemaRule, SetSchema, State};
 use tonic::{Code, Response, Status};
 
@@ -14,10 +17,6 @@ use super::fields;
 use crate::auth;
 use crate::context::validation::has_schema;
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
-use crate::errors;
-use crate::grpc::{Reply, Request};
-use crate::violations;
-use crate::workers::Cancellation;
 
 const _: () = assert!(cfgstore_client::MAX_SCHEMA_TEXT_BYTES == cfgstore_schema::MAX_TEXT_BYTES);
 

@@ -12,6 +12,7 @@
 use bytes::Bytes;
 use cfgstore_client::environment::Name;
 use cfgstore_common::person::USER_PREFIX;
+use cfgstore_host::host::mirror::Mirror;
 use cfgstore_join::{HOST_USER_PREFIX, Node};
 use cfgstore_proto::cfgstore::v1::SecretGrants;
 use cfgstore_store::{Auth, AuthCommand, Caller, Permission, PermissionKind, ROOT, prefix_range_end};
@@ -20,7 +21,6 @@ use tonic::{Code, Status};
 use super::wording::GrantError;
 use crate::context::Context;
 use crate::features::change_sets::change_auth;
-use crate::host::mirror::Mirror;
 use crate::secrets::grants::{Grant, role_gets_data_keys};
 
 /// Returns the users and roles that have a grant for an environment. The grants' own roles are left out.

@@ -16,8 +16,10 @@ use std::time::Duration;
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::master::{CHECKS_KEY, MasterKeys, lines};
+use cfgstore_host::host::applied_rights::VERSION_KEY;
 use cfgstore_join::{IdentityFolder, enroll, pb};
 use cfgstore_replica::MemberInfo;
+use cfgstore_server_base::errors;
 use cfgstore_store::{
     Caller, CheckLimits, Command, Compare, CompareTarget, Outcome, Publication, Put, Record, State, Txn,
     TxnOp,
@@ -29,9 +31,7 @@ use tonic::Status;
 
 use super::wording::KeyError;
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
-use crate::errors;
 use crate::features::status::probe;
-use crate::host::applied_rights::VERSION_KEY;
 use crate::secrets::{
     MissingKeys, SAVED_CHECK_KEY, current_master_key_check, data_keys_key, key_record, key_record_value,
     locked_error,

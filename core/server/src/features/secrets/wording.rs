@@ -2,10 +2,10 @@
 
 use cfgstore_client::cause;
 use cfgstore_client::environment::Name;
+use cfgstore_server_base::errors;
 use tonic::{Code, Status};
 
 use super::keys::KeyHolders;
-use crate::errors;
 
 const USE_KEY_FILE_HINT: &str =
     "start every member with the same --master-key-file; see docs/troubleshooting/secrets.md";

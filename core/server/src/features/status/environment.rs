@@ -13,6 +13,8 @@ use std::time::{Duration, Instant};
 
 use cfgstore_client::environment::Name;
 use cfgstore_common::{join_abbreviated, prefix_range_end};
+use cfgstore_host::grpc::unread::bounded;
+use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_join::{HOST_USER_PREFIX, now, pb};
 use cfgstore_link_values::wording::{
     LOST, describe_ended_container, describe_laggard, describe_remark, is_warning, state_of_host,
@@ -30,8 +32,6 @@ use crate::context::Context;
 use crate::features::environments::exported;
 use crate::features::hosts::{Hosts, ReceivedReport, incompleteness_reason, may_read_any};
 use crate::features::join::records::JoinRecords;
-use crate::grpc::unread::bounded;
-use crate::grpc::{Reply, Request};
 
 /// How long an ended container may still be restarted. Kubernetes waits for up to five minutes before it does so.
 const MAX_RESTART_DELAY: Duration = Duration::from_secs(360);

@@ -7,9 +7,12 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use cfgstore_client::seal::master::{CHECKS_KEY, lines};
+use cfgstore_host::host::mirror::Mirror;
+use cfgstore_host::host::rules::LocalAccess;
 use cfgstore_join::pb;
 use cfgstore_os::Machine;
 use cfgstore_proto::ErrorCode::{AuthDisabled, BackupProblem};
+use cfgstore_server_base::supervisor::BackupState;
 use cfgstore_store::State;
 use cfgstore_tls::Expiry;
 use cfgstore_vocabulary::{Finding, Topic, Warning, codes, release_0_6};
@@ -17,10 +20,7 @@ use prost::Message;
 use tokio::time::sleep;
 
 use crate::context::Context;
-use crate::host::mirror::Mirror;
-use crate::host::rules::LocalAccess;
 use crate::secrets;
-use crate::supervisor::BackupState;
 
 /// How long a member waits for the answer of another.
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);

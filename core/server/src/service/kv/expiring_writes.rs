@@ -4,17 +4,18 @@
 //! transaction also grants those leases, so that the client needs no separate call for them.
 
 use cfgstore_common::key_lease_id;
+use cfgstore_host::grpc::{Call, Reply, Request};
 use cfgstore_proto::cfgstore::v1::WriteExpiringRequest;
 use cfgstore_proto::etcdserverpb as pb;
+use cfgstore_server_base::errors;
 use cfgstore_store::{CheckLimits, Command, LeaseGrant, Outcome, Txn, TxnOp};
 use rand::RngExt;
 use tonic::Status;
 
 use super::Kv;
 use crate::context::Done;
-use crate::grpc::{Call, Reply, Request};
+use crate::convert;
 use crate::service::session;
-use crate::{convert, errors};
 
 impl Kv {
     /// The dry run of a write: checks that the caller may run the whole transaction, and then evaluates it without its

@@ -5,15 +5,15 @@
 //! amount. For the value 5 and the amount 1, that is "if it is 5, put 6; else if it is 6, put 7; else …".
 
 use bytes::Bytes;
+use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_proto::cfgstore::v1::{IncrementRequest, IncrementResponse};
+use cfgstore_server_base::errors::mismatch;
 use cfgstore_store::{
     Command, Compare, CompareTarget, LeaseGrant, Outcome, Put, Record, Txn, TxnOp, TxnOpOutcome, TxnOutcome,
 };
 use tonic::{Response, Status};
 
 use super::Kv;
-use crate::errors::mismatch;
-use crate::grpc::{Reply, Request};
 
 const MAX_ATTEMPTS: usize = 16;
 /// The number of successive values that a repeated attempt accepts. With only the value that it has read, a follower

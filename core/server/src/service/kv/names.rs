@@ -8,17 +8,18 @@ use cfgstore_client::names::{Keys, Plan, Stored};
 use cfgstore_client::paths::path;
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{Error, ErrorKind};
+use cfgstore_host::grpc::{Call, Reply, Request};
 use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1::{FencingLock, WriteNamesRequest, WriteNamesResponse};
+use cfgstore_server_base::errors;
+use cfgstore_server_base::errors::mismatch;
 use cfgstore_store::{
     Access, Caller, CheckLimits, Command, CommandError, KeyRange, Outcome, State, Txn, TxnOp, TxnOpOutcome,
 };
 use tonic::{Code, Response, Status};
 
 use super::Kv;
-use crate::errors::mismatch;
-use crate::grpc::{Call, Reply, Request};
-use crate::{convert, errors, fence};
+use crate::{convert, fence};
 
 /// After this many lost races, the client tries again itself.
 const MAX_ATTEMPTS: usize = 16;

@@ -7,11 +7,12 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use cfgstore_replica::{Counters, Histogram, MemberStatus};
+use cfgstore_server_base::config::ETCD_API_VERSION;
+use cfgstore_server_base::metrics::page::{Page, table};
 
 use super::{MAINTENANCE, call_latencies};
-use crate::config::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
+use crate::config::ETCD_CLUSTER_VERSION;
 use crate::context::Context;
-use crate::metrics::page::{Page, table};
 
 /// Writes the versions, the member's role in Raft, and the counts of proposals.
 pub(super) fn write_server_metrics(page: &mut Page, ctx: &Context, status: &MemberStatus, stats: &Counters) {

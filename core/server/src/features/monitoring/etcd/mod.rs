@@ -9,10 +9,10 @@ mod network;
 mod store;
 
 use cfgstore_replica::Histogram;
+use cfgstore_server_base::metrics::calls::Counts;
+use cfgstore_server_base::metrics::{self, Page};
 
 use crate::context::Context;
-use crate::metrics::calls::Counts;
-use crate::metrics::{self, Page};
 
 const KV: &str = "/etcdserverpb.KV/";
 const MAINTENANCE: &str = "/etcdserverpb.Maintenance/";

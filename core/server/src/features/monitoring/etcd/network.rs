@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use cfgstore_replica::{Counters, MemberStatus, PeerCounters, TransferCounters};
+use cfgstore_server_base::metrics::page::Page;
 
 use crate::context::Context;
-use crate::metrics::page::Page;
 
 pub(super) fn network(page: &mut Page, ctx: &Context, status: &MemberStatus, stats: &Counters) {
     let traffic = &ctx.metrics.traffic;

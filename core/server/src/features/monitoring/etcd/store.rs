@@ -6,13 +6,13 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use cfgstore_replica::{Counters, Histogram, MemberStatus};
+use cfgstore_server_base::metrics::calls::{BOUNDS_MILLIS, Counts};
+use cfgstore_server_base::metrics::page::{Page, table};
 use cfgstore_store::State;
 use tonic::Code;
 
 use super::{KV, MAINTENANCE, call_counts, call_latencies};
 use crate::context::Context;
-use crate::metrics::calls::{BOUNDS_MILLIS, Counts};
-use crate::metrics::page::{Page, table};
 
 /// Writes the counts of operations, the size and the revisions of the store, and the latencies of hashing and
 /// compaction.
