@@ -5,6 +5,7 @@
 
 use cfgstore_client::{Address, AgentStatus, Client, Error, ErrorKind};
 use cfgstore_join::{IdentityFolder, Node, enroll, pb};
+use cfgstore_vocabulary::{Finding, Topic};
 use tokio::task::JoinSet;
 
 /// How long a member may take to answer.
@@ -58,10 +59,12 @@ impl JoinedHost {
         cfgstore_os::data_dir::read_host_role(&self.agent.data_dir).has_store
     }
 
-    /// Returns a message that says why an application host does not follow its cluster, and a remedy. Returns `None` if
-    /// no disconnection is found.
-    pub async fn describe_disconnection(&self) -> Option<(String, String)> {
-        Some(self.diagnose().await?.message_and_remedy())
+    /// Returns the problem of an application host that does not follow its cluster, if it has one.
+    pub async fn find_disconnection(&self, topic: Topic) -> Option<Finding> {
+        let disconnection = self.diagnose().await?;
+        let (message, remedy) = disconnection.message_and_remedy();
+        let problem = topic.problem("disconnected", message, &remedy);
+        Some(problem.with_detail(disconnection.error()))
     }
 
     async fn diagnose(&self) -> Option<Disconnection> {
@@ -123,11 +126,21 @@ impl JoinedHost {
 }
 
 impl Disconnection {
-    fn message_and_remedy(&self) -> (String, String) {
-        let cut_off = |why: &str| format!("this host is cut off from its cluster ({why})");
+    /// Returns the error that shows the disconnection, or nothing.
+    fn error(&self) -> &str {
         match self {
-            Disconnection::Unexamined { agent_error } => (
-                cut_off(agent_error),
+            Disconnection::Unexamined { agent_error: error }
+            | Disconnection::HandshakeFailed { error, .. }
+            | Disconnection::Unreachable { error } => error,
+            _ => "",
+        }
+    }
+
+    fn message_and_remedy(&self) -> (String, String) {
+        let cut_off = "this host is cut off from its cluster".to_owned();
+        match self {
+            Disconnection::Unexamined { .. } => (
+                cut_off,
                 "`sudo cfgctl cluster status` shows whether it was removed".to_owned(),
             ),
             Disconnection::Removed(node) => (
@@ -141,8 +154,8 @@ impl Disconnection {
                 ),
                 how_to_rejoin(node),
             ),
-            Disconnection::HandshakeFailed { node, error } => (
-                cut_off(error),
+            Disconnection::HandshakeFailed { node, .. } => (
+                cut_off,
                 format!(
                     "after a restore from before `rotate-ca`, run `cfgctl cluster remove {}` on a member, and `cfgctl join \
                      --set-aside` here with a new token",
@@ -157,8 +170,8 @@ impl Disconnection {
                     "start the missing members; to find them, {RUN_STATUS_ON_MEMBER}. If they are gone for good, see docs/operate/incident.md#recover-a-lost-cluster"
                 ),
             ),
-            Disconnection::Unreachable { error } => (
-                cut_off(error),
+            Disconnection::Unreachable { .. } => (
+                cut_off,
                 format!(
                     "check the network, and {RUN_STATUS_ON_MEMBER}; if the cluster has other addresses now, run `cfgctl join --keep-rights` here"
                 ),

@@ -37,9 +37,9 @@ pub async fn best_available_status(client: &Client) -> Result<ClusterStatus> {
 
     // A host that is cut off from its cluster cannot ask the members.
     if let Some(joined) = &joined
-        && let Some((message, remedy)) = joined.describe_disconnection().await
+        && let Some(problem) = joined.find_disconnection(Topic::Host).await
     {
-        findings.push(Topic::Host.problem("disconnected", message, &remedy));
+        findings.push(problem);
         return Ok(conclude(ClusterStatus::default(), findings));
     }
 

@@ -33,8 +33,8 @@ pub async fn examine_cluster(
     if let Ok(client) = Client::new(options.clone())
         && let Some(joined) = JoinedHost::of(&client).await
     {
-        if let Some((message, remedy)) = joined.describe_disconnection().await {
-            report.add(Topic::Cluster.problem("disconnected", message, &remedy));
+        if let Some(problem) = joined.find_disconnection(Topic::Cluster).await {
+            report.add(problem);
             return None;
         }
         has_joined = true;
