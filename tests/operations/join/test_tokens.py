@@ -77,7 +77,8 @@ def test_no_command_needs_a_token_as_its_argument(world):
 
     (world.dir / "token").write_text(token(a, "--prefix=/shop/"))
     web.variables["CFGSTORE_JOIN_TOKEN_FILE"] = str(world.dir / "token")
-    assert "granted: prefix:/shop/" in web.ctl("join")
-    assert "granted: prefix:/piped/" in web.ctl("join", stdin=token(a, "--prefix=/piped/"))
+    joined = web.try_ctl("join", stdin="the rest of a script")
+    assert "granted: prefix:/shop/" in joined.stdout and "`cfgctl join -`" in joined.stderr
+    assert "granted: prefix:/piped/" in web.ctl("join", "-", stdin=token(a, "--prefix=/piped/"))
     env = harness.environment(XDG_CONFIG_HOME=str(world.dir / "config"))
     harness.run(BUILD / "cfgctl", "--timeout=60", "login", env=env, stdin=token(a, "user", "ci"))

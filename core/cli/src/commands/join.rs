@@ -26,7 +26,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::progress::Progress;
 use crate::steps::local::{LocalServer, host_paths, lock_stopped_server, switch_to_store_owner};
-use crate::steps::tokens::{create_token, read_join_token};
+use crate::steps::tokens::{create_token, read_token};
 use crate::{clients, question};
 use cfgstore_site::host_server::expected_paths_and_socket;
 use wording::AfterLeaving;
@@ -90,8 +90,19 @@ pub async fn create(
 
 /// Joins a cluster. A host that has joined before may do so again, to get other rights or another address.
 pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> Result<(), Failure> {
+    // `join.token` includes `$CFGSTORE_JOIN_TOKEN`, but not the file in `$CFGSTORE_JOIN_TOKEN_FILE`.
+    let is_from_file = join.token.is_none();
+    let given = match join.token {
+        None => cfgstore_client::join_token::read().transpose()?,
+        given => given,
+    };
+    if is_from_file && given.is_some() {
+        crate::stderr::hint(
+            "the token is from the file in $CFGSTORE_JOIN_TOKEN_FILE; to paste or pipe another, run `cfgctl join -`",
+        );
+    }
     let mut request = local::JoinClusterRequest {
-        token: read_join_token(join.token.as_ref())?.expose(),
+        token: read_token(given.as_ref())?.expose(),
         address: join.placement.member_address(),
         name: join.placement.name.clone(),
         keep_rights: join.keep_rights,

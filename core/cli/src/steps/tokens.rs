@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal};
 
-use cfgstore_client::{Client, Secret, cause, join_token};
+use cfgstore_client::{Client, Secret, cause};
 use cfgstore_join::{Kind, Token, pb};
 use cfgstore_store::{READ_ONLY_VARIABLES, ROOT};
 
@@ -52,21 +52,6 @@ pub fn read_token(argument: Option<&Secret>) -> Result<Token, Failure> {
         return Err(Failure::invalid(cause!("no token was given").hint(hint)));
     }
     Ok(Token::parse(&bytes)?)
-}
-
-/// Like [`read_token`], but uses the file in `$CFGSTORE_JOIN_TOKEN_FILE` if no token is given or piped in. `argument`
-/// includes `$CFGSTORE_JOIN_TOKEN`.
-pub fn read_join_token(argument: Option<&Secret>) -> Result<Token, Failure> {
-    let (None, Some(configured)) = (argument, join_token::read()) else {
-        return read_token(argument);
-    };
-    if !io::stdin().is_terminal() {
-        let piped = Input::from_argument("-".as_ref())?.bytes;
-        if !piped.trim_ascii().is_empty() {
-            return Ok(Token::parse(&piped)?);
-        }
-    }
-    read_token(Some(&configured?))
 }
 
 /// Reads one line from the terminal without showing it. An empty or unreadable line gives no bytes.
