@@ -148,9 +148,7 @@ impl Connections {
             .connecting
             .run(deadline, Box::pin(self.renew_shared(deadline)))
             .await;
-        // In a burst, the lock may not have passed through all waiting calls although the first one has connected.
         renewed
-            .or_else(|| self.ready_shared().map(Ok))
             .unwrap_or_else(|| Err(self.unreachable("another call of this client is still connecting", None)))
     }
 
