@@ -165,7 +165,7 @@ async fn reseal_all(
     }
     if done.exposed > 0 {
         let message = cause!("the values are sealed, but only the root role may redact their plaintext");
-        let hint = "let an administrator repeat this command, or run `cfgctl redact KEY` for each";
+        let hint = "let an administrator run `cfgctl redact KEY` for each";
         return Err(Error::new(ErrorKind::Denied, message.hint(hint)).into());
     }
     Ok(())
