@@ -60,6 +60,7 @@ pub use config::discovery::cluster_discovery;
 pub use config::{AutoCompaction, BOUNDED_REVISIONS, Config, DEFAULT_SECRETS_DIR, MirrorUse};
 pub use context::Context;
 pub use embedded::thread::ServerThread;
+pub use features::change_sets::role_guard::is_store_unwritten;
 pub use features::join::records::permanent_records;
 pub use features::join::status_from_error;
 pub use features::join::unheard::known_machines;

@@ -21,7 +21,7 @@ use cfgstore_backup::{
 use cfgstore_common::IgnorePoison;
 use cfgstore_join::{HOST_USER_PREFIX, now};
 use cfgstore_os::data_dir::{LOST_BACKUP_HOOK, STARTED_EMPTY, set_marker_file};
-use cfgstore_server::Context;
+use cfgstore_server::{Context, is_store_unwritten};
 use cfgstore_server_base::metrics::{Collector, Samples, catalog};
 use cfgstore_server_base::supervisor::BackupState;
 use tokio::sync::watch;
@@ -213,7 +213,7 @@ impl Backups {
     /// Returns whether this is a single host whose store was never written. Such a store gets no automatic backup,
     /// because the empty backup would become the newest, and hide earlier ones with data.
     fn is_store_unused(&self) -> bool {
-        self.files.ctx.config.node.is_none() && self.files.ctx.member.state().revision() <= 1
+        self.files.ctx.config.node.is_none() && is_store_unwritten(&self.files.ctx.member.state())
     }
 
     /// Returns a backup that suggests that this member has lost its data. See

@@ -18,7 +18,7 @@ pub(super) mod proposal;
 pub(super) mod proposal_lock;
 pub(super) mod records;
 pub(super) mod revert;
-mod role_guard;
+pub(crate) mod role_guard;
 pub(super) mod room;
 mod seen;
 pub(super) mod steps;

@@ -5,7 +5,7 @@
 //!
 //! - Each command that stores copies of values, and each change of a role, requires that the guard is unchanged.
 //! - A change that could expose a value first *announces* itself in the guard, and is then checked again. It also
-//!   requires that no change set has been written since.
+//!   requires that no change set or candidate has been added since.
 //! - While the guard has an announcement, every change of a role clears it, and so writes the guard.
 //!
 //! Of two overlapping commands that could together expose a value, the later one therefore fails, and is planned again.
@@ -37,6 +37,11 @@ pub fn require_unchanged_roles(state: &State) -> Compare {
     records::require_revision(GUARD_KEY.into(), revision)
 }
 
+/// Returns whether no key but the guard has ever been written.
+pub fn is_store_unwritten(state: &State) -> bool {
+    state.revision() <= 1 + state.get(GUARD_KEY).map_or(0, Record::version)
+}
+
 /// Plans a change that has passed its check in `state`. `role_after` is the role that results, unless it is deleted.
 pub fn plan_step(state: &State, command: AuthCommand, role_after: Option<&Role>) -> RoleStep {
     let put_guard = |value| records::put_or_delete(GUARD_KEY.into(), Some(Bytes::from_static(value)));
@@ -52,10 +57,12 @@ pub fn plan_step(state: &State, command: AuthCommand, role_after: Option<&Role>)
             let changes = Vec::new();
             return RoleStep::Announcement(Command::AuthTxn(AuthTxn { txn, changes }));
         }
-        // Whatever stores a copy also writes the state of its change set.
+        // Other steps of change sets do not count. They take no lock, so a client could hold up a revocation with them.
+        let newest_id = records::newest_first(state).next().map_or(0, |newest| newest.id);
+        txn.compare.push(records::require_unused_id(newest_id + 1));
         txn.compare.push(Compare {
-            key: CHANGE_PREFIX.into(),
-            range_end: prefix_range_end(CHANGE_PREFIX),
+            key: CANARY_PREFIX.into(),
+            range_end: prefix_range_end(CANARY_PREFIX),
             result: CompareResult::Less,
             target: CompareTarget::Mod(state.revision() + 1),
         });

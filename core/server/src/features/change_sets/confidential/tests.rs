@@ -10,6 +10,7 @@ use tonic::Status;
 use self::Step::{DeleteRole, Propose, Read, ReadAllKeys, Release, Revoke, Write};
 use super::{RoleStep, plan_role_change};
 use crate::features::change_sets::proposal::{ProposalChecks, plan_proposal};
+use crate::features::change_sets::role_guard::is_store_unwritten;
 use crate::features::change_sets::view::ChangeSetView;
 use crate::features::history::edit::was_applied;
 use crate::features::releases::{fleet::Fleet, plan::ReleasePlan, steps::ReleasePlanner};
@@ -151,6 +152,12 @@ fn of_two_steps_that_together_expose_a_value_the_stalled_one_fails() {
             );
         }
     }
+}
+
+#[test]
+fn a_store_with_only_roles_counts_as_unwritten() {
+    assert!(is_store_unwritten(&store_after(&[Read("/")]).state()));
+    assert!(!is_store_unwritten(&store_after(&[Propose]).state()));
 }
 
 #[test]
