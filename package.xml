@@ -107,7 +107,6 @@
    <file name="core/cli/src/commands/doctor/cluster.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/environment.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/files.rs" role="src"/>
-   <file name="core/cli/src/commands/doctor/finding.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/flags.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/hidden_fields.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/host_server.rs" role="src"/>
@@ -115,6 +114,7 @@
    <file name="core/cli/src/commands/doctor/prefix_rules.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/probe.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/python.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/report.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/search.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/service.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/sites.rs" role="src"/>
@@ -452,7 +452,6 @@
    <file name="core/client/src/data/txn/named.rs" role="src"/>
    <file name="core/client/src/error.rs" role="src"/>
    <file name="core/client/src/fork.rs" role="src"/>
-   <file name="core/client/src/health.rs" role="src"/>
    <file name="core/client/src/kinds.rs" role="src"/>
    <file name="core/client/src/lib.rs" role="src"/>
    <file name="core/client/src/lock.rs" role="src"/>
@@ -604,6 +603,7 @@
    <file name="core/console/web/src/api/check.ts" role="src"/>
    <file name="core/console/web/src/api/codec.ts" role="src"/>
    <file name="core/console/web/src/api/documents.ts" role="src"/>
+   <file name="core/console/web/src/api/etcd-texts.ts" role="src"/>
    <file name="core/console/web/src/api/flags.ts" role="src"/>
    <file name="core/console/web/src/api/history.ts" role="src"/>
    <file name="core/console/web/src/api/http.ts" role="src"/>
@@ -1126,6 +1126,119 @@
    <file name="core/gateway/src/response.rs" role="src"/>
    <file name="core/gateway/src/stream.rs" role="src"/>
    <file name="core/gateway/src/values.rs" role="src"/>
+   <file name="core/host/Cargo.toml" role="src"/>
+   <file name="core/host/src/agent/backlog.rs" role="src"/>
+   <file name="core/host/src/agent/busy.rs" role="src"/>
+   <file name="core/host/src/agent/callers.rs" role="src"/>
+   <file name="core/host/src/agent/change_lag.rs" role="src"/>
+   <file name="core/host/src/agent/config.rs" role="src"/>
+   <file name="core/host/src/agent/give_up.rs" role="src"/>
+   <file name="core/host/src/agent/holds.rs" role="src"/>
+   <file name="core/host/src/agent/keys.rs" role="src"/>
+   <file name="core/host/src/agent/load.rs" role="src"/>
+   <file name="core/host/src/agent/lock_keys.rs" role="src"/>
+   <file name="core/host/src/agent/members.rs" role="src"/>
+   <file name="core/host/src/agent/mod.rs" role="src"/>
+   <file name="core/host/src/agent/monitor.rs" role="src"/>
+   <file name="core/host/src/agent/proxy.rs" role="src"/>
+   <file name="core/host/src/agent/remote_source.rs" role="src"/>
+   <file name="core/host/src/agent/reporter.rs" role="src"/>
+   <file name="core/host/src/agent/rights.rs" role="src"/>
+   <file name="core/host/src/agent/services.rs" role="src"/>
+   <file name="core/host/src/agent/small_file.rs" role="src"/>
+   <file name="core/host/src/agent/stored_copy.rs" role="src"/>
+   <file name="core/host/src/discovery/authenticator.rs" role="src"/>
+   <file name="core/host/src/discovery/caller.rs" role="src"/>
+   <file name="core/host/src/discovery/calls.rs" role="src"/>
+   <file name="core/host/src/discovery/mod.rs" role="src"/>
+   <file name="core/host/src/discovery/permissions.rs" role="src"/>
+   <file name="core/host/src/grpc/call.rs" role="src"/>
+   <file name="core/host/src/grpc/channel.rs" role="src"/>
+   <file name="core/host/src/grpc/credentials.rs" role="src"/>
+   <file name="core/host/src/grpc/deadline.rs" role="src"/>
+   <file name="core/host/src/grpc/gzip.rs" role="src"/>
+   <file name="core/host/src/grpc/mod.rs" role="src"/>
+   <file name="core/host/src/grpc/request.rs" role="src"/>
+   <file name="core/host/src/grpc/response.rs" role="src"/>
+   <file name="core/host/src/grpc/unread.rs" role="src"/>
+   <file name="core/host/src/host/applied_rights.rs" role="src"/>
+   <file name="core/host/src/host/decryption.rs" role="src"/>
+   <file name="core/host/src/host/guard.rs" role="src"/>
+   <file name="core/host/src/host/handover.rs" role="src"/>
+   <file name="core/host/src/host/hold.rs" role="src"/>
+   <file name="core/host/src/host/last_copy.rs" role="src"/>
+   <file name="core/host/src/host/layout.rs" role="src"/>
+   <file name="core/host/src/host/lender.rs" role="src"/>
+   <file name="core/host/src/host/member_changes.rs" role="src"/>
+   <file name="core/host/src/host/metrics.rs" role="src"/>
+   <file name="core/host/src/host/mirror.rs" role="src"/>
+   <file name="core/host/src/host/mirror_writer.rs" role="src"/>
+   <file name="core/host/src/host/mirrors.rs" role="src"/>
+   <file name="core/host/src/host/mod.rs" role="src"/>
+   <file name="core/host/src/host/pools/metrics.rs" role="src"/>
+   <file name="core/host/src/host/pools/mod.rs" role="src"/>
+   <file name="core/host/src/host/pools/series.rs" role="src"/>
+   <file name="core/host/src/host/pools/totals.rs" role="src"/>
+   <file name="core/host/src/host/readers.rs" role="src"/>
+   <file name="core/host/src/host/releases.rs" role="src"/>
+   <file name="core/host/src/host/report.rs" role="src"/>
+   <file name="core/host/src/host/retry.rs" role="src"/>
+   <file name="core/host/src/host/role_keys.rs" role="src"/>
+   <file name="core/host/src/host/rule.rs" role="src"/>
+   <file name="core/host/src/host/rules.rs" role="src"/>
+   <file name="core/host/src/host/saved/disk.rs" role="src"/>
+   <file name="core/host/src/host/saved/displaced.rs" role="src"/>
+   <file name="core/host/src/host/saved/mod.rs" role="src"/>
+   <file name="core/host/src/host/shared.rs" role="src"/>
+   <file name="core/host/src/host/site_users.rs" role="src"/>
+   <file name="core/host/src/host/state.rs" role="src"/>
+   <file name="core/host/src/host/sync.rs" role="src"/>
+   <file name="core/host/src/host/usage.rs" role="src"/>
+   <file name="core/host/src/host/usage_scan.rs" role="src"/>
+   <file name="core/host/src/host/web_keys.rs" role="src"/>
+   <file name="core/host/src/http/access.rs" role="src"/>
+   <file name="core/host/src/http/gateway.rs" role="src"/>
+   <file name="core/host/src/http/health.rs" role="src"/>
+   <file name="core/host/src/http/local.rs" role="src"/>
+   <file name="core/host/src/http/metrics.rs" role="src"/>
+   <file name="core/host/src/http/mod.rs" role="src"/>
+   <file name="core/host/src/http/vars.rs" role="src"/>
+   <file name="core/host/src/lib.rs" role="src"/>
+   <file name="core/host/src/listeners/accept.rs" role="src"/>
+   <file name="core/host/src/listeners/adoption.rs" role="src"/>
+   <file name="core/host/src/listeners/endpoint.rs" role="src"/>
+   <file name="core/host/src/listeners/mod.rs" role="src"/>
+   <file name="core/host/src/listeners/socket.rs" role="src"/>
+   <file name="core/host/src/net/authority/hpack.rs" role="src"/>
+   <file name="core/host/src/net/authority/huffman.rs" role="src"/>
+   <file name="core/host/src/net/authority/mod.rs" role="src"/>
+   <file name="core/host/src/net/budget.rs" role="src"/>
+   <file name="core/host/src/net/caller.rs" role="src"/>
+   <file name="core/host/src/net/connection.rs" role="src"/>
+   <file name="core/host/src/net/dropped.rs" role="src"/>
+   <file name="core/host/src/net/header_timeout.rs" role="src"/>
+   <file name="core/host/src/net/http2/keepalive.rs" role="src"/>
+   <file name="core/host/src/net/http2/mod.rs" role="src"/>
+   <file name="core/host/src/net/http2/pace.rs" role="src"/>
+   <file name="core/host/src/net/http2/receive.rs" role="src"/>
+   <file name="core/host/src/net/http2/send.rs" role="src"/>
+   <file name="core/host/src/net/http2/streams.rs" role="src"/>
+   <file name="core/host/src/net/http2/unsent.rs" role="src"/>
+   <file name="core/host/src/net/interruptible.rs" role="src"/>
+   <file name="core/host/src/net/listen.rs" role="src"/>
+   <file name="core/host/src/net/local_stream.rs" role="src"/>
+   <file name="core/host/src/net/mod.rs" role="src"/>
+   <file name="core/host/src/net/open_files.rs" role="src"/>
+   <file name="core/host/src/net/outgoing.rs" role="src"/>
+   <file name="core/host/src/net/per_address.rs" role="src"/>
+   <file name="core/host/src/net/per_user.rs" role="src"/>
+   <file name="core/host/src/net/port.rs" role="src"/>
+   <file name="core/host/src/net/request_body.rs" role="src"/>
+   <file name="core/host/src/net/slots.rs" role="src"/>
+   <file name="core/host/src/net/socket.rs" role="src"/>
+   <file name="core/host/src/net/socket_file.rs" role="src"/>
+   <file name="core/host/src/probe.rs" role="src"/>
+   <file name="core/host/src/role.rs" role="src"/>
    <file name="core/http/Cargo.toml" role="src"/>
    <file name="core/http/src/client.rs" role="src"/>
    <file name="core/http/src/lib.rs" role="src"/>
@@ -1148,27 +1261,32 @@
    <file name="core/join/src/local.rs" role="src"/>
    <file name="core/join/src/unheard.rs" role="src"/>
    <file name="core/join/src/wording.rs" role="src"/>
-   <file name="core/link-fallback/Cargo.toml" role="src"/>
-   <file name="core/link-fallback/src/copy.rs" role="src"/>
-   <file name="core/link-fallback/src/displaced.rs" role="src"/>
-   <file name="core/link-fallback/src/exported.rs" role="src"/>
-   <file name="core/link-fallback/src/file.rs" role="src"/>
-   <file name="core/link-fallback/src/folder.rs" role="src"/>
-   <file name="core/link-fallback/src/lib.rs" role="src"/>
-   <file name="core/link-fallback/src/overrides.rs" role="src"/>
-   <file name="core/link-usage/Cargo.toml" role="src"/>
-   <file name="core/link-usage/README.md" role="src"/>
-   <file name="core/link-usage/src/container.rs" role="src"/>
-   <file name="core/link-usage/src/earlier.rs" role="src"/>
-   <file name="core/link-usage/src/kept_cache.rs" role="src"/>
-   <file name="core/link-usage/src/lib.rs" role="src"/>
-   <file name="core/link-usage/src/notes.rs" role="src"/>
-   <file name="core/link-usage/src/record.rs" role="src"/>
-   <file name="core/link-usage/src/remarks.rs" role="src"/>
-   <file name="core/link-usage/src/snapshot.rs" role="src"/>
-   <file name="core/link-usage/src/values.rs" role="src"/>
-   <file name="core/link-usage/src/wording.rs" role="src"/>
-   <file name="core/link-usage/src/worker_slot.rs" role="src"/>
+   <file name="core/link-values/Cargo.toml" role="src"/>
+   <file name="core/link-values/README.md" role="src"/>
+   <file name="core/link-values/src/disk/copy.rs" role="src"/>
+   <file name="core/link-values/src/disk/displaced.rs" role="src"/>
+   <file name="core/link-values/src/disk/file.rs" role="src"/>
+   <file name="core/link-values/src/disk/folder.rs" role="src"/>
+   <file name="core/link-values/src/disk/format.rs" role="src"/>
+   <file name="core/link-values/src/disk/mod.rs" role="src"/>
+   <file name="core/link-values/src/disk/overrides.rs" role="src"/>
+   <file name="core/link-values/src/disk/purpose.rs" role="src"/>
+   <file name="core/link-values/src/disk/source.rs" role="src"/>
+   <file name="core/link-values/src/disk/survival.rs" role="src"/>
+   <file name="core/link-values/src/laggards.rs" role="src"/>
+   <file name="core/link-values/src/lib.rs" role="src"/>
+   <file name="core/link-values/src/notes/container.rs" role="src"/>
+   <file name="core/link-values/src/notes/files.rs" role="src"/>
+   <file name="core/link-values/src/notes/kept_cache.rs" role="src"/>
+   <file name="core/link-values/src/notes/mod.rs" role="src"/>
+   <file name="core/link-values/src/notes/worker.rs" role="src"/>
+   <file name="core/link-values/src/processes/earlier.rs" role="src"/>
+   <file name="core/link-values/src/processes/mod.rs" role="src"/>
+   <file name="core/link-values/src/processes/record.rs" role="src"/>
+   <file name="core/link-values/src/remarks.rs" role="src"/>
+   <file name="core/link-values/src/snapshot.rs" role="src"/>
+   <file name="core/link-values/src/values.rs" role="src"/>
+   <file name="core/link-values/src/wording.rs" role="src"/>
    <file name="core/links/Cargo.toml" role="src"/>
    <file name="core/links/src/app_env.rs" role="src"/>
    <file name="core/links/src/command.rs" role="src"/>
@@ -1588,6 +1706,54 @@
    <file name="core/seal/src/live.rs" role="src"/>
    <file name="core/seal/src/master.rs" role="src"/>
    <file name="core/seal/src/source.rs" role="src"/>
+   <file name="core/server-base/Cargo.toml" role="src"/>
+   <file name="core/server-base/src/audit.rs" role="src"/>
+   <file name="core/server-base/src/certificates.rs" role="src"/>
+   <file name="core/server-base/src/config/address.rs" role="src"/>
+   <file name="core/server-base/src/config/exposure.rs" role="src"/>
+   <file name="core/server-base/src/config/host.rs" role="src"/>
+   <file name="core/server-base/src/config/labels.rs" role="src"/>
+   <file name="core/server-base/src/config/mod.rs" role="src"/>
+   <file name="core/server-base/src/config/services.rs" role="src"/>
+   <file name="core/server-base/src/config/tls.rs" role="src"/>
+   <file name="core/server-base/src/config/zookeeper.rs" role="src"/>
+   <file name="core/server-base/src/data_dir.rs" role="src"/>
+   <file name="core/server-base/src/errors.rs" role="src"/>
+   <file name="core/server-base/src/framing.rs" role="src"/>
+   <file name="core/server-base/src/lib.rs" role="src"/>
+   <file name="core/server-base/src/metrics/body.rs" role="src"/>
+   <file name="core/server-base/src/metrics/call_page.rs" role="src"/>
+   <file name="core/server-base/src/metrics/calls.rs" role="src"/>
+   <file name="core/server-base/src/metrics/catalog.rs" role="src"/>
+   <file name="core/server-base/src/metrics/combine.rs" role="src"/>
+   <file name="core/server-base/src/metrics/config.rs" role="src"/>
+   <file name="core/server-base/src/metrics/health.rs" role="src"/>
+   <file name="core/server-base/src/metrics/metric.rs" role="src"/>
+   <file name="core/server-base/src/metrics/mod.rs" role="src"/>
+   <file name="core/server-base/src/metrics/page.rs" role="src"/>
+   <file name="core/server-base/src/metrics/process.rs" role="src"/>
+   <file name="core/server-base/src/metrics/push/dogstatsd.rs" role="src"/>
+   <file name="core/server-base/src/metrics/push/mod.rs" role="src"/>
+   <file name="core/server-base/src/metrics/push/otlp.rs" role="src"/>
+   <file name="core/server-base/src/metrics/registry.rs" role="src"/>
+   <file name="core/server-base/src/otlp/config.rs" role="src"/>
+   <file name="core/server-base/src/otlp/messages.rs" role="src"/>
+   <file name="core/server-base/src/otlp/mod.rs" role="src"/>
+   <file name="core/server-base/src/otlp/transport.rs" role="src"/>
+   <file name="core/server-base/src/placed.rs" role="src"/>
+   <file name="core/server-base/src/runtime.rs" role="src"/>
+   <file name="core/server-base/src/start_error.rs" role="src"/>
+   <file name="core/server-base/src/stop.rs" role="src"/>
+   <file name="core/server-base/src/supervisor.rs" role="src"/>
+   <file name="core/server-base/src/sys.rs" role="src"/>
+   <file name="core/server-base/src/trace/call.rs" role="src"/>
+   <file name="core/server-base/src/trace/messages.rs" role="src"/>
+   <file name="core/server-base/src/trace/method.rs" role="src"/>
+   <file name="core/server-base/src/trace/mod.rs" role="src"/>
+   <file name="core/server-base/src/trace/queue.rs" role="src"/>
+   <file name="core/server-base/src/trace/span.rs" role="src"/>
+   <file name="core/server-base/src/violations.rs" role="src"/>
+   <file name="core/server-base/src/workers.rs" role="src"/>
    <file name="core/server/Cargo.toml" role="src"/>
    <file name="core/server/src/admission/closed.rs" role="src"/>
    <file name="core/server/src/admission/guard.rs" role="src"/>
@@ -1595,29 +1761,7 @@
    <file name="core/server/src/admission/login.rs" role="src"/>
    <file name="core/server/src/admission/mod.rs" role="src"/>
    <file name="core/server/src/admission/old_clients.rs" role="src"/>
-   <file name="core/server/src/agent/backlog.rs" role="src"/>
-   <file name="core/server/src/agent/busy.rs" role="src"/>
-   <file name="core/server/src/agent/callers.rs" role="src"/>
-   <file name="core/server/src/agent/change_lag.rs" role="src"/>
-   <file name="core/server/src/agent/config.rs" role="src"/>
-   <file name="core/server/src/agent/give_up.rs" role="src"/>
-   <file name="core/server/src/agent/holds.rs" role="src"/>
-   <file name="core/server/src/agent/keys.rs" role="src"/>
-   <file name="core/server/src/agent/load.rs" role="src"/>
-   <file name="core/server/src/agent/lock_keys.rs" role="src"/>
-   <file name="core/server/src/agent/members.rs" role="src"/>
-   <file name="core/server/src/agent/mod.rs" role="src"/>
-   <file name="core/server/src/agent/monitor.rs" role="src"/>
-   <file name="core/server/src/agent/proxy.rs" role="src"/>
-   <file name="core/server/src/agent/remote_source.rs" role="src"/>
-   <file name="core/server/src/agent/reporter.rs" role="src"/>
-   <file name="core/server/src/agent/rights.rs" role="src"/>
-   <file name="core/server/src/agent/services.rs" role="src"/>
-   <file name="core/server/src/agent/small_file.rs" role="src"/>
-   <file name="core/server/src/agent/stored_copy.rs" role="src"/>
-   <file name="core/server/src/audit.rs" role="src"/>
    <file name="core/server/src/auth/anonymous.rs" role="src"/>
-   <file name="core/server/src/auth/call.rs" role="src"/>
    <file name="core/server/src/auth/jwt/keys.rs" role="src"/>
    <file name="core/server/src/auth/jwt/mod.rs" role="src"/>
    <file name="core/server/src/auth/login_limits.rs" role="src"/>
@@ -1629,20 +1773,14 @@
    <file name="core/server/src/auth/startup.rs" role="src"/>
    <file name="core/server/src/auth/strangers.rs" role="src"/>
    <file name="core/server/src/auth/tokens.rs" role="src"/>
-   <file name="core/server/src/certificates.rs" role="src"/>
-   <file name="core/server/src/config/address.rs" role="src"/>
    <file name="core/server/src/config/compaction.rs" role="src"/>
    <file name="core/server/src/config/discovery.rs" role="src"/>
-   <file name="core/server/src/config/exposure.rs" role="src"/>
-   <file name="core/server/src/config/host.rs" role="src"/>
-   <file name="core/server/src/config/labels.rs" role="src"/>
    <file name="core/server/src/config/mod.rs" role="src"/>
-   <file name="core/server/src/config/services.rs" role="src"/>
-   <file name="core/server/src/config/tls.rs" role="src"/>
-   <file name="core/server/src/config/zookeeper.rs" role="src"/>
+   <file name="core/server/src/config/peers.rs" role="src"/>
    <file name="core/server/src/context.rs" role="src"/>
    <file name="core/server/src/context/propose.rs" role="src"/>
    <file name="core/server/src/context/split.rs" role="src"/>
+   <file name="core/server/src/context/term.rs" role="src"/>
    <file name="core/server/src/context/tree_writes.rs" role="src"/>
    <file name="core/server/src/context/validation.rs" role="src"/>
    <file name="core/server/src/context/variables.rs" role="src"/>
@@ -1650,16 +1788,9 @@
    <file name="core/server/src/convert/mod.rs" role="src"/>
    <file name="core/server/src/convert/request.rs" role="src"/>
    <file name="core/server/src/convert/response.rs" role="src"/>
-   <file name="core/server/src/data_dir.rs" role="src"/>
-   <file name="core/server/src/discovery/authenticator.rs" role="src"/>
-   <file name="core/server/src/discovery/caller.rs" role="src"/>
-   <file name="core/server/src/discovery/calls.rs" role="src"/>
-   <file name="core/server/src/discovery/mod.rs" role="src"/>
-   <file name="core/server/src/discovery/permissions.rs" role="src"/>
    <file name="core/server/src/embedded/inherited.rs" role="src"/>
    <file name="core/server/src/embedded/mod.rs" role="src"/>
    <file name="core/server/src/embedded/thread.rs" role="src"/>
-   <file name="core/server/src/errors.rs" role="src"/>
    <file name="core/server/src/features/applied_files.rs" role="src"/>
    <file name="core/server/src/features/change_sets/amend.rs" role="src"/>
    <file name="core/server/src/features/change_sets/approvals.rs" role="src"/>
@@ -1671,6 +1802,7 @@
    <file name="core/server/src/features/change_sets/proposal_lock.rs" role="src"/>
    <file name="core/server/src/features/change_sets/records.rs" role="src"/>
    <file name="core/server/src/features/change_sets/revert.rs" role="src"/>
+   <file name="core/server/src/features/change_sets/role_guard.rs" role="src"/>
    <file name="core/server/src/features/change_sets/room.rs" role="src"/>
    <file name="core/server/src/features/change_sets/seen.rs" role="src"/>
    <file name="core/server/src/features/change_sets/steps.rs" role="src"/>
@@ -1702,6 +1834,7 @@
    <file name="core/server/src/features/invitations/wording.rs" role="src"/>
    <file name="core/server/src/features/join/absent.rs" role="src"/>
    <file name="core/server/src/features/join/authority.rs" role="src"/>
+   <file name="core/server/src/features/join/clean_up.rs" role="src"/>
    <file name="core/server/src/features/join/enrollment.rs" role="src"/>
    <file name="core/server/src/features/join/mod.rs" role="src"/>
    <file name="core/server/src/features/join/nodes.rs" role="src"/>
@@ -1774,108 +1907,12 @@
    <file name="core/server/src/features/status/writers.rs" role="src"/>
    <file name="core/server/src/features/web_role.rs" role="src"/>
    <file name="core/server/src/fence.rs" role="src"/>
-   <file name="core/server/src/framing.rs" role="src"/>
-   <file name="core/server/src/grpc/channel.rs" role="src"/>
-   <file name="core/server/src/grpc/deadline.rs" role="src"/>
-   <file name="core/server/src/grpc/gzip.rs" role="src"/>
-   <file name="core/server/src/grpc/mod.rs" role="src"/>
-   <file name="core/server/src/grpc/request.rs" role="src"/>
-   <file name="core/server/src/grpc/response.rs" role="src"/>
-   <file name="core/server/src/grpc/unread.rs" role="src"/>
-   <file name="core/server/src/host/decryption.rs" role="src"/>
-   <file name="core/server/src/host/guard.rs" role="src"/>
-   <file name="core/server/src/host/handover.rs" role="src"/>
-   <file name="core/server/src/host/hold.rs" role="src"/>
-   <file name="core/server/src/host/last_copy.rs" role="src"/>
-   <file name="core/server/src/host/layout.rs" role="src"/>
-   <file name="core/server/src/host/lender.rs" role="src"/>
-   <file name="core/server/src/host/member_changes.rs" role="src"/>
-   <file name="core/server/src/host/member_source.rs" role="src"/>
-   <file name="core/server/src/host/metrics.rs" role="src"/>
-   <file name="core/server/src/host/mirror.rs" role="src"/>
-   <file name="core/server/src/host/mirror_writer.rs" role="src"/>
-   <file name="core/server/src/host/mirrors.rs" role="src"/>
-   <file name="core/server/src/host/mod.rs" role="src"/>
-   <file name="core/server/src/host/pools/metrics.rs" role="src"/>
-   <file name="core/server/src/host/pools/mod.rs" role="src"/>
-   <file name="core/server/src/host/pools/series.rs" role="src"/>
-   <file name="core/server/src/host/pools/totals.rs" role="src"/>
-   <file name="core/server/src/host/readers.rs" role="src"/>
-   <file name="core/server/src/host/releases.rs" role="src"/>
-   <file name="core/server/src/host/report.rs" role="src"/>
-   <file name="core/server/src/host/rule.rs" role="src"/>
-   <file name="core/server/src/host/rules.rs" role="src"/>
-   <file name="core/server/src/host/saved/disk.rs" role="src"/>
-   <file name="core/server/src/host/saved/displaced.rs" role="src"/>
-   <file name="core/server/src/host/saved/mod.rs" role="src"/>
-   <file name="core/server/src/host/shortcut.rs" role="src"/>
-   <file name="core/server/src/host/site_users.rs" role="src"/>
-   <file name="core/server/src/host/usage.rs" role="src"/>
-   <file name="core/server/src/host/usage_scan.rs" role="src"/>
-   <file name="core/server/src/host/web_keys.rs" role="src"/>
-   <file name="core/server/src/http/access.rs" role="src"/>
-   <file name="core/server/src/http/gateway.rs" role="src"/>
-   <file name="core/server/src/http/health.rs" role="src"/>
-   <file name="core/server/src/http/local.rs" role="src"/>
-   <file name="core/server/src/http/metrics.rs" role="src"/>
-   <file name="core/server/src/http/mod.rs" role="src"/>
-   <file name="core/server/src/http/vars.rs" role="src"/>
+   <file name="core/server/src/health.rs" role="src"/>
    <file name="core/server/src/lib.rs" role="src"/>
-   <file name="core/server/src/listeners/accept.rs" role="src"/>
-   <file name="core/server/src/listeners/adoption.rs" role="src"/>
-   <file name="core/server/src/listeners/endpoint.rs" role="src"/>
-   <file name="core/server/src/listeners/mod.rs" role="src"/>
-   <file name="core/server/src/listeners/socket.rs" role="src"/>
-   <file name="core/server/src/metrics/body.rs" role="src"/>
-   <file name="core/server/src/metrics/call_page.rs" role="src"/>
-   <file name="core/server/src/metrics/calls.rs" role="src"/>
-   <file name="core/server/src/metrics/catalog.rs" role="src"/>
-   <file name="core/server/src/metrics/combine.rs" role="src"/>
-   <file name="core/server/src/metrics/config.rs" role="src"/>
-   <file name="core/server/src/metrics/health.rs" role="src"/>
-   <file name="core/server/src/metrics/metric.rs" role="src"/>
-   <file name="core/server/src/metrics/mod.rs" role="src"/>
-   <file name="core/server/src/metrics/page.rs" role="src"/>
-   <file name="core/server/src/metrics/process.rs" role="src"/>
-   <file name="core/server/src/metrics/push/dogstatsd.rs" role="src"/>
-   <file name="core/server/src/metrics/push/mod.rs" role="src"/>
-   <file name="core/server/src/metrics/push/otlp.rs" role="src"/>
-   <file name="core/server/src/metrics/registry.rs" role="src"/>
-   <file name="core/server/src/net/authority/hpack.rs" role="src"/>
-   <file name="core/server/src/net/authority/huffman.rs" role="src"/>
-   <file name="core/server/src/net/authority/mod.rs" role="src"/>
-   <file name="core/server/src/net/budget.rs" role="src"/>
-   <file name="core/server/src/net/caller.rs" role="src"/>
-   <file name="core/server/src/net/connection.rs" role="src"/>
-   <file name="core/server/src/net/dropped.rs" role="src"/>
-   <file name="core/server/src/net/header_timeout.rs" role="src"/>
-   <file name="core/server/src/net/http2/keepalive.rs" role="src"/>
-   <file name="core/server/src/net/http2/mod.rs" role="src"/>
-   <file name="core/server/src/net/http2/pace.rs" role="src"/>
-   <file name="core/server/src/net/http2/receive.rs" role="src"/>
-   <file name="core/server/src/net/http2/send.rs" role="src"/>
-   <file name="core/server/src/net/http2/streams.rs" role="src"/>
-   <file name="core/server/src/net/http2/unsent.rs" role="src"/>
-   <file name="core/server/src/net/interruptible.rs" role="src"/>
-   <file name="core/server/src/net/listen.rs" role="src"/>
-   <file name="core/server/src/net/local_stream.rs" role="src"/>
-   <file name="core/server/src/net/mod.rs" role="src"/>
-   <file name="core/server/src/net/open_files.rs" role="src"/>
-   <file name="core/server/src/net/outgoing.rs" role="src"/>
-   <file name="core/server/src/net/per_address.rs" role="src"/>
-   <file name="core/server/src/net/per_user.rs" role="src"/>
-   <file name="core/server/src/net/port.rs" role="src"/>
-   <file name="core/server/src/net/request_body.rs" role="src"/>
-   <file name="core/server/src/net/slots.rs" role="src"/>
-   <file name="core/server/src/net/socket.rs" role="src"/>
-   <file name="core/server/src/net/socket_file.rs" role="src"/>
-   <file name="core/server/src/otlp/config.rs" role="src"/>
-   <file name="core/server/src/otlp/messages.rs" role="src"/>
-   <file name="core/server/src/otlp/mod.rs" role="src"/>
-   <file name="core/server/src/otlp/transport.rs" role="src"/>
-   <file name="core/server/src/placed.rs" role="src"/>
-   <file name="core/server/src/role.rs" role="src"/>
-   <file name="core/server/src/runtime.rs" role="src"/>
+   <file name="core/server/src/member_role.rs" role="src"/>
+   <file name="core/server/src/mirror/mod.rs" role="src"/>
+   <file name="core/server/src/mirror/shortcut.rs" role="src"/>
+   <file name="core/server/src/mirror/source.rs" role="src"/>
    <file name="core/server/src/secrets/grants.rs" role="src"/>
    <file name="core/server/src/secrets/mod.rs" role="src"/>
    <file name="core/server/src/secrets/pending.rs" role="src"/>
@@ -1906,24 +1943,15 @@
    <file name="core/server/src/service/range_stream.rs" role="src"/>
    <file name="core/server/src/service/session.rs" role="src"/>
    <file name="core/server/src/service/snapshot.rs" role="src"/>
-   <file name="core/server/src/start_error.rs" role="src"/>
-   <file name="core/server/src/stop.rs" role="src"/>
-   <file name="core/server/src/supervisor.rs" role="src"/>
-   <file name="core/server/src/sys.rs" role="src"/>
    <file name="core/server/src/tasks/compaction_hashes.rs" role="src"/>
    <file name="core/server/src/tasks/compactor.rs" role="src"/>
    <file name="core/server/src/tasks/disk_alarm.rs" role="src"/>
    <file name="core/server/src/tasks/free_memory.rs" role="src"/>
    <file name="core/server/src/tasks/hash_kv.rs" role="src"/>
+   <file name="core/server/src/tasks/leader.rs" role="src"/>
    <file name="core/server/src/tasks/leader_loss.rs" role="src"/>
    <file name="core/server/src/tasks/mod.rs" role="src"/>
-   <file name="core/server/src/trace/call.rs" role="src"/>
-   <file name="core/server/src/trace/messages.rs" role="src"/>
-   <file name="core/server/src/trace/method.rs" role="src"/>
-   <file name="core/server/src/trace/mod.rs" role="src"/>
-   <file name="core/server/src/trace/queue.rs" role="src"/>
-   <file name="core/server/src/trace/span.rs" role="src"/>
-   <file name="core/server/src/violations.rs" role="src"/>
+   <file name="core/server/src/tasks/term.rs" role="src"/>
    <file name="core/server/src/watch/backlog.rs" role="src"/>
    <file name="core/server/src/watch/catch_up.rs" role="src"/>
    <file name="core/server/src/watch/event.rs" role="src"/>
@@ -1939,7 +1967,6 @@
    <file name="core/server/src/watch/spec.rs" role="src"/>
    <file name="core/server/src/watch/stream.rs" role="src"/>
    <file name="core/server/src/watch/wake_flag.rs" role="src"/>
-   <file name="core/server/src/workers.rs" role="src"/>
    <file name="core/server/src/zookeeper/enable_tree.rs" role="src"/>
    <file name="core/server/src/zookeeper/identity.rs" role="src"/>
    <file name="core/server/src/zookeeper/import.rs" role="src"/>
@@ -2039,10 +2066,14 @@
    <file name="core/site/src/setup/change.php" role="src"/>
    <file name="core/site/src/setup/change_in_laravel.php" role="src"/>
    <file name="core/site/src/setup/change_in_symfony.php" role="src"/>
+   <file name="core/site/src/setup/comparison.rs" role="src"/>
    <file name="core/site/src/setup/configuration.php" role="src"/>
    <file name="core/site/src/setup/error.rs" role="src"/>
+   <file name="core/site/src/setup/examples.rs" role="src"/>
    <file name="core/site/src/setup/findings.rs" role="src"/>
    <file name="core/site/src/setup/laravel.php" role="src"/>
+   <file name="core/site/src/setup/link_options.rs" role="src"/>
+   <file name="core/site/src/setup/linking.rs" role="src"/>
    <file name="core/site/src/setup/mod.rs" role="src"/>
    <file name="core/site/src/setup/options.rs" role="src"/>
    <file name="core/site/src/setup/plan.rs" role="src"/>
@@ -2190,6 +2221,17 @@
    <file name="core/tls/src/thread.rs" role="src"/>
    <file name="core/tls/src/trust.rs" role="src"/>
    <file name="core/tls/src/verifier.rs" role="src"/>
+   <file name="core/vocabulary/Cargo.toml" role="src"/>
+   <file name="core/vocabulary/src/codes.rs" role="src"/>
+   <file name="core/vocabulary/src/error_detail.rs" role="src"/>
+   <file name="core/vocabulary/src/etcd.rs" role="src"/>
+   <file name="core/vocabulary/src/finding.rs" role="src"/>
+   <file name="core/vocabulary/src/lib.rs" role="src"/>
+   <file name="core/vocabulary/src/release_0_6.rs" role="src"/>
+   <file name="core/vocabulary/src/remedies.rs" role="src"/>
+   <file name="core/vocabulary/src/revision.rs" role="src"/>
+   <file name="core/vocabulary/src/terms.rs" role="src"/>
+   <file name="core/vocabulary/src/warning.rs" role="src"/>
    <file name="core/write-warnings/Cargo.toml" role="src"/>
    <file name="core/write-warnings/src/argument.rs" role="src"/>
    <file name="core/write-warnings/src/change.rs" role="src"/>
