@@ -157,13 +157,14 @@ def test_resealing_redacts_the_plaintext_of_an_ordinary_key(world, host):
 def test_resealing_fails_until_somebody_who_may_has_redacted(world, host):
     keyring = f"--keyring={world.dir}/keyring.json"
     host.ctl("put", "/vault/login", json.dumps(LOGIN))
+    read_old_value = "--user=root:root-password", "get", "/vault/login", "--rev", revision(host)
     host.ctl(keyring, "keys", "new", "--pattern=/vault/*")
     host.enable_auth({"clerk": {"/vault/": "readwrite"}})
     for _ in range(2):
         refused = host.try_ctl("--user=clerk:clerk-password", keyring, "keys", "reseal", "--prefix=/vault/")
         assert refused.returncode != 0 and "the history of /vault/login still has" in refused.stderr
-    assert LOGIN in host.ctl("--user=root:root-password", "history", "/vault/login")
+    assert LOGIN in host.ctl(*read_old_value)
 
     host.ctl("--user=root:root-password", keyring, "keys", "reseal")
-    assert LOGIN not in host.ctl("--user=root:root-password", "history", "/vault/login")
+    assert LOGIN not in host.ctl(*read_old_value)
     host.ctl("--user=clerk:clerk-password", keyring, "keys", "reseal", "--prefix=/vault/")
