@@ -45,6 +45,16 @@ pub struct WriteCheck<'a> {
     pub temporary: Vec<(i64, Bytes)>,
 }
 
+/// Explains the failure of a read that precedes the write of `key`. The user knows nothing of that read.
+pub fn before_write_of(key: &[u8], error: Error) -> Error {
+    let error = if is_outage(&error) {
+        error.explained("the store is unreachable")
+    } else {
+        error
+    };
+    error.with_hint(&format!("nothing was written to {}", quoted_key(key)))
+}
+
 impl<'a> WriteCheck<'a> {
     pub fn new(client: &'a Client, writes: Vec<PlannedWrite>, caution: Caution) -> WriteCheck<'a> {
         WriteCheck {
@@ -117,7 +127,7 @@ impl<'a> WriteCheck<'a> {
     pub async fn write<T, E: From<Error>>(&self, write: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         let checked = self.warnings(LATEST_REVISION).await;
         let warnings = checked.map_err(|error| match &self.writes[..] {
-            [only] => error.with_hint(&format!("nothing was written to {}", quoted_key(&only.key))),
+            [only] => before_write_of(&only.key, error),
             _ => error.with_hint("nothing was written"),
         })?;
         if let Some(warning) = warnings

@@ -11,7 +11,7 @@ use crate::arguments::{Intent, TypeChoice, ValueFormat};
 use crate::clients::{encrypts_key, loaded_keyring};
 use crate::failure::Failure;
 use crate::input::{Input, is_json, read_typed, unreadable_argument};
-use crate::steps::check::{WriteCheck, advise, object, refuse_if_protected};
+use crate::steps::check::{WriteCheck, advise, before_write_of, object, refuse_if_protected};
 use crate::steps::paths::document_of_field;
 
 /// What has decided the type of a value, and so whether a change of that type deserves a warning.
@@ -47,7 +47,9 @@ impl Place<'_> {
     async fn expected_type(&self) -> Result<ExpectedType, Failure> {
         let store = WriteCheck::new(self.client, Vec::new(), self.intent.caution);
         let keyring = loaded_keyring(self.client);
-        let mut expected = read_expected_type(&store, self.name.as_bytes(), keyring.as_deref()).await?;
+        let name = self.name.as_bytes();
+        let expected = read_expected_type(&store, name, keyring.as_deref()).await;
+        let mut expected = expected.map_err(|error| before_write_of(name, error))?;
         if self.must_be_absent {
             expected.present = None;
         }
