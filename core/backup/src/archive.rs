@@ -8,10 +8,13 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
+use cfgstore_client::seal::master::MasterKeys;
 use cfgstore_etcd_snapshot::{EtcdSnapshot, SnapshotError, SnapshotFile, TRAILER_BYTES};
 use cfgstore_join::{Address, Keychain};
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use serde::{Deserialize, Serialize};
+
+use crate::{OpenError, load_local_master_keys};
 
 const MANIFEST_FILE: &str = "backup.json";
 const SNAPSHOT_FILE: &str = "snapshot.db";
@@ -66,7 +69,8 @@ pub fn open_file(
     path: &Path,
     scratch_dir: &Path,
     skip_hash_check: bool,
-) -> Result<(Manifest, SnapshotFile), SnapshotError> {
+    _keys: &MasterKeys,
+) -> Result<(Manifest, SnapshotFile), OpenError> {
     let io_error = SnapshotError::io(path);
     let metadata = file.metadata().map_err(io_error)?;
     // A plain snapshot must be a regular file. Anything else, such as a pipe, is assumed to carry an archive.
@@ -95,9 +99,20 @@ fn is_gzipped(file: &File) -> bool {
 }
 
 /// Like [`open_file`], with the directory for temporary files.
-pub fn open(path: &Path, skip_hash_check: bool) -> Result<(Manifest, SnapshotFile), SnapshotError> {
+pub fn open(
+    path: &Path,
+    skip_hash_check: bool,
+    keys: &MasterKeys,
+) -> Result<(Manifest, SnapshotFile), OpenError> {
     let file = File::open(path).map_err(SnapshotError::io(path))?;
-    open_file(file, path, &cfgstore_os::scratch_dir(), skip_hash_check)
+    open_file(file, path, &cfgstore_os::scratch_dir(), skip_hash_check, keys)
+}
+
+/// Returns the keys with which this machine can open a backup: those in its data directory, and the recovery key.
+pub fn available_master_keys(data_dir: &Path, recovery_key: Option<&MasterKeys>) -> MasterKeys {
+    let mut keys = load_local_master_keys(data_dir);
+    keys.extend(recovery_key.cloned().unwrap_or_default());
+    keys
 }
 
 /// Reads the manifest. With `snapshot`, it also extracts the snapshot there and verifies the archive's checksum.

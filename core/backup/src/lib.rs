@@ -6,6 +6,7 @@
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 
 mod archive;
+mod error;
 pub mod first_member;
 mod restore;
 mod wording;
@@ -18,7 +19,8 @@ use cfgstore_join::MissingMachine;
 use chrono::{DateTime, NaiveDateTime};
 use serde::{Deserialize, Serialize};
 
-pub use archive::{Manifest, open, open_file, read_archive, write_archive};
+pub use archive::{Manifest, available_master_keys, open, open_file, read_archive, write_archive};
+pub use error::OpenError;
 pub use restore::{Restore, RevisionJump, load_local_master_keys, read_recovery_key};
 
 /// Starts each warning about backups in a member's status.

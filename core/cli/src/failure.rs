@@ -3,6 +3,7 @@
 use std::io;
 use std::process::ExitCode;
 
+use cfgstore_backup::OpenError;
 use cfgstore_client::seal::KeyringError;
 use cfgstore_client::{Error, ErrorCode, ErrorKind, Message, cause};
 use cfgstore_common::printable_lines;
@@ -259,6 +260,16 @@ impl From<SnapshotError> for Failure {
             _ => return Error::new(ErrorKind::Corrupt, cause!("{error}")).into(),
         };
         Error::new(kind, Message::naming(&path.to_string_lossy(), &error.to_string())).into()
+    }
+}
+
+impl From<OpenError> for Failure {
+    fn from(error: OpenError) -> Failure {
+        match error {
+            OpenError::Snapshot(error) => error.into(),
+            OpenError::Altered { .. } => Error::new(ErrorKind::Corrupt, error.message()).into(),
+            _ => Failure::invalid(error.message()),
+        }
     }
 }
 

@@ -16,7 +16,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::process::ExitCode;
 
-use cfgstore_backup::{Backup, StoreOverview, default_dir, list_backups, open_file};
+use cfgstore_backup::{Backup, StoreOverview, available_master_keys, default_dir, list_backups, open_file};
 use cfgstore_backup::{Restore, RevisionJump, first_member, load_local_master_keys, read_recovery_key};
 use cfgstore_client::{Address, Client, cause, container, host::HostPaths};
 
@@ -244,8 +244,9 @@ async fn restore_whole_store(
         .map_err(data_dir_failure)?;
     let _staging_guard = StagingGuard(&staged);
     let skip_hash_check = false;
-    let (manifest, snapshot) = open_file(file, &path, &staging_root, skip_hash_check)
-        .map_err(|error| Failure::invalid(cause!("{error}")).with_hint("try another backup"))?;
+    let keys = available_master_keys(&current_store.data_dir, recovery_key.as_ref());
+    let (manifest, snapshot) = open_file(file, &path, &staging_root, skip_hash_check, &keys)
+        .map_err(|error| Failure::invalid(error.message()))?;
     let loaded = snapshot.load()?;
     drop(snapshot);
     let auth = loaded.store.state().auth().clone();

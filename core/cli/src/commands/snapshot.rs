@@ -81,7 +81,9 @@ async fn save(client: &Client, path: &Path, output: &Output) -> Result<(), Failu
 }
 
 fn status(path: &Path, skip_hash_check: bool, output: &mut Output) -> Result<(), Failure> {
-    let status = cfgstore_backup::open(path, skip_hash_check)?.1.status()?;
+    let status = cfgstore_backup::open(path, skip_hash_check, &Default::default())?
+        .1
+        .status()?;
     let text = format!(
         "{:x}, {}, {}, {}",
         status.hash,
@@ -132,7 +134,8 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
         };
     }
     let progress = Progress::spinner(output, "Reading the snapshot");
-    let loaded = cfgstore_backup::open(&restore.file, restore.skip_hash_check)?
+    let keys = recovery_key.clone().unwrap_or_default();
+    let loaded = cfgstore_backup::open(&restore.file, restore.skip_hash_check, &keys)?
         .1
         .load()?;
     drop(progress);

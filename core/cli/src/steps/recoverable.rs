@@ -10,9 +10,10 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::Duration;
 
-use cfgstore_backup::{StoreOverview, list_backups, open_file};
+use cfgstore_backup::{StoreOverview, list_backups, load_local_master_keys, open_file};
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::environments::Variables;
+use cfgstore_client::seal::master::MasterKeys;
 use cfgstore_client::{Address, Client, ErrorCode, Message};
 use cfgstore_etcd_snapshot::Loaded;
 use cfgstore_os::Machine;
@@ -149,7 +150,8 @@ fn has_current_backup(
     let store_id = format!("{:x}", overview.cluster_id);
     let mut backups = list_backups(dir).map_err(path_failure(dir))?;
     backups.retain(|backup| backup.store == store_id);
-    let Some(newest) = backups.iter().find_map(|backup| load_backup(&backup.file)) else {
+    let keys = load_local_master_keys(&overview.data_dir);
+    let Some(newest) = backups.iter().find_map(|backup| load_backup(&backup.file, &keys)) else {
         return Ok(false);
     };
 
@@ -162,13 +164,14 @@ fn has_current_backup(
 
 /// Loads a backup, or returns `None` if it is unusable. This may run as root in a directory that the store's user
 /// controls. So it follows no symbolic link (`O_NOFOLLOW`), and does not hang on a named pipe (`O_NONBLOCK`).
-fn load_backup(path: &Path) -> Option<Loaded> {
+fn load_backup(path: &Path, keys: &MasterKeys) -> Option<Loaded> {
     let mut options = File::options();
     options
         .read(true)
         .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK);
     let file = options.open(path).ok()?;
     let skip_hash_check = false;
-    let (_manifest, snapshot) = open_file(file, path, &cfgstore_os::scratch_dir(), skip_hash_check).ok()?;
+    let (_manifest, snapshot) =
+        open_file(file, path, &cfgstore_os::scratch_dir(), skip_hash_check, keys).ok()?;
     snapshot.load().ok()
 }

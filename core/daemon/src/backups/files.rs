@@ -130,8 +130,14 @@ impl BackupFiles {
     /// Reads a backup back, and returns its revision.
     fn verify_backup(&self, file: &Path) -> io::Result<i64> {
         let skip_hash_check = false;
-        let opened = open_file(File::open(file)?, file, &self.dir, skip_hash_check);
-        let status = opened.and_then(|(_manifest, snapshot)| snapshot.status());
+        let opened = open_file(
+            File::open(file)?,
+            file,
+            &self.dir,
+            skip_hash_check,
+            &Default::default(),
+        );
+        let status = opened.and_then(|(_manifest, snapshot)| Ok(snapshot.status()?));
         Ok(status.map_err(io::Error::other)?.revision)
     }
 

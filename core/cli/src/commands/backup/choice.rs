@@ -72,7 +72,8 @@ fn lacks_linked_environment(backup: &Path, data_dir: &Path) -> bool {
         return false;
     }
     let skip_hash_check = false;
-    let Ok((_, snapshot)) = cfgstore_backup::open(backup, skip_hash_check) else {
+    let keys = cfgstore_backup::load_local_master_keys(data_dir);
+    let Ok((_, snapshot)) = cfgstore_backup::open(backup, skip_hash_check, &keys) else {
         return false;
     };
     let Ok(loaded) = snapshot.load() else {

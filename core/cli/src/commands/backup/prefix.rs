@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use cfgstore_backup::{Restore, load_local_master_keys, read_recovery_key};
+use cfgstore_backup::{Restore, available_master_keys, load_local_master_keys, read_recovery_key};
 use cfgstore_client::environment::Declaration;
 use cfgstore_client::{Apply, Client, Error, ErrorCode, ErrorKind, KeyDifference, Range, Txn, cause};
 use serde_json::json;
@@ -160,9 +160,10 @@ async fn choose_backup(
         files.extend(backups.iter().map(|backup| backup.file.clone()));
     }
 
+    let keys = available_master_keys(host_paths(connection)?.data_dir(), recovery_key.as_ref());
     for file in files {
         let skip_hash_check = false;
-        let (manifest, snapshot) = cfgstore_backup::open(&file, skip_hash_check)?;
+        let (manifest, snapshot) = cfgstore_backup::open(&file, skip_hash_check, &keys)?;
         let loaded = snapshot.load()?;
         let description = format!("the backup of {}", time::utc(manifest.time_ms));
 

@@ -35,7 +35,7 @@ pub async fn run(
         None => find_newest_backup(&fetch_overview(connection).await?)?,
     };
     let skip_hash_check = false;
-    let (manifest, snapshot) = cfgstore_backup::open(&path, skip_hash_check)?;
+    let (manifest, snapshot) = cfgstore_backup::open(&path, skip_hash_check, &Default::default())?;
 
     // With a recovery key, this machine's own master keys are not used. They would hide that the recovery key is
     // outdated.

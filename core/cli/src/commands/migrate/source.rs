@@ -54,7 +54,9 @@ impl Source {
             });
         }
         let _progress = Progress::spinner(output, "Reading the snapshot");
-        let loaded = cfgstore_backup::open(Path::new(from), false)?.1.load()?;
+        let loaded = cfgstore_backup::open(Path::new(from), false, &Default::default())?
+            .1
+            .load()?;
         Ok(Source::File(Box::new(loaded.store.state())))
     }
 
