@@ -12,7 +12,7 @@ use cfgstore_client::{Error, ErrorKind, Message, Result, cause};
 use cfgstore_etcd_snapshot::Loaded;
 use cfgstore_os::data_dir::{self, MASTER_KEYS, SET_ASIDE};
 use cfgstore_replica::{MemberConfig, RestoredMember};
-use cfgstore_store::REVISION_BUMP;
+use cfgstore_store::{Caller, Command, REVISION_BUMP, Txn};
 
 const START_OF_2025_UNIX_MS: i64 = 1_735_689_600_000;
 const REVISIONS_PER_MS: i64 = 100;
@@ -82,6 +82,21 @@ impl Restore {
             loaded,
             masters,
             lacks_master,
+        })
+    }
+
+    /// Records that somebody has asked for the backup's variables, so that no host holds on to its newer ones. Call this
+    /// before [`Restore::write`]. The record counts because its revision is higher than that in `loaded.source`.
+    pub fn release_variables(&mut self) -> Result<()> {
+        let command = Command::ServerTxn(Txn {
+            success: vec![cfgstore_store::release_variables("")],
+            ..Txn::default()
+        });
+        let now = cfgstore_os::now_unix_ms() as i64;
+        let applied = self.loaded.store.apply(now, &Caller::internal(), &command);
+        applied.map(drop).map_err(|error| {
+            let message = cause!("the backup's store cannot record the choice of variables: {error}");
+            invalid_argument(message.hint("restore it with `--variables=current`"))
         })
     }
 
