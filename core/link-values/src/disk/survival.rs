@@ -138,14 +138,12 @@ impl SurvivalFacts<'_> {
             return keep_if(!has_arrived);
         }
 
-        // Only a store that nobody has written to is at revision 1.
-        let is_store_new = server.is_current && self.mirror_revision == 1;
         let is_mirror_newer =
             server.is_current || old.is_not_newer_than(self.mirror_cluster_id, self.mirror_revision);
         match self.content {
             EnvironmentState::Unknown => Some(old.clone()),
-            // An empty store has probably lost its data, so the sites go on with the copy.
-            EnvironmentState::Missing | EnvironmentState::Denied if is_store_new => {
+            // Nobody has deleted or revoked anything, so the sites go on with the copy.
+            EnvironmentState::Missing | EnvironmentState::Denied if self.has_store_lost(old) => {
                 stand_in(FallbackReason::Environment)
             }
             EnvironmentState::Locked => stand_in(FallbackReason::MasterKey),
@@ -158,6 +156,31 @@ impl SurvivalFacts<'_> {
                 keep_if(!is_mirror_newer && server.authority != RightsSource::Members)
             }
         }
+    }
+
+    /// Returns whether the store lacks the history from which a copy comes, as a new store does after a loss of data.
+    fn has_store_lost(&self, old: &DiskCopy) -> bool {
+        let server = self.server;
+        if !server.is_current {
+            return false;
+        }
+        // Only a store that nobody has written to is at revision 1.
+        if self.mirror_revision == 1 {
+            return true;
+        }
+
+        // A new store may write records of its own, or serve a client, before a host looks at it. A restored store is
+        // different, because it has the data that somebody has asked for.
+        if server.restore.is_some() || self.mirror_cluster_id == 0 {
+            return false;
+        }
+        if self.mirror_cluster_id != old.cluster_id {
+            return true;
+        }
+        // A new store with the same members has the same id. But an agent's rights may be newer than its mirror.
+        let may_be_revoked =
+            matches!(self.content, EnvironmentState::Denied) && server.authority == RightsSource::Members;
+        self.mirror_revision < old.revision && !may_be_revoked
     }
 
     /// Sets a copy's ancestors, which later distinguish the restore of an older backup from the host's move to another

@@ -111,6 +111,20 @@ fn a_copy_follows_its_mirror_unless_it_is_better() {
         (&old, &Denied, empty, &current, StandsIn(Environment)),
         (&old, &Missing, empty, &starting, Kept),
         (&old, &Locked, newer, &current, StandsIn(MasterKey)),
+        // The new store has written something already.
+        (&old, &Missing, foreign, &current, StandsIn(Environment)),
+        (&old, &Denied, foreign, &current, StandsIn(Environment)),
+        (&old, &Missing, older, &current, StandsIn(Environment)),
+        (
+            &old,
+            &Denied,
+            older,
+            &server(true, OwnState),
+            StandsIn(Environment),
+        ),
+        (&old, &Denied, older, &current, Removed),
+        (&old, &Denied, (0, 0), &current, Removed),
+        (&old, &Missing, foreign, &restored_from(1, 5), Removed),
         // It gets them back.
         (&left_over, &Missing, foreign, &current, StandsIn(Environment)),
         (&left_over, &unusable, foreign, &current, StandsIn(Environment)),
