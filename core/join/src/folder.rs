@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 
 use cfgstore_client::seal::master::MasterKeys;
 use cfgstore_client::{Error, ErrorKind, Result, TlsOptions};
-use cfgstore_os::data_dir::{CLUSTER, NODE, SET_ASIDE};
+use cfgstore_os::data_dir::{CLUSTER, LAST_MEMBERS, NODE, SET_ASIDE};
 use cfgstore_tls::{KeyFiles, PrivateKey};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -109,9 +109,36 @@ impl IdentityFolder {
         self.0.join(NODE).exists()
     }
 
-    /// Reads `node.json`.
+    /// Reads `node.json`. If a host's record lists no members, they come from its agent's own list.
     pub fn node(&self) -> Result<Node> {
-        self.read_json(NODE)
+        let mut node: Node = self.read_json(NODE)?;
+        if node.kind == Kind::Host && node.members.is_empty() {
+            node.members = self.members_known_to_agent();
+        }
+        Ok(node)
+    }
+
+    /// Returns the addresses in the agent's file, which has lines of URLs. A host needs no peer ports.
+    fn members_known_to_agent(&self) -> Vec<Address> {
+        let text = std::fs::read_to_string(self.0.with_file_name(LAST_MEMBERS)).unwrap_or_default();
+        let parse = |url: &str| {
+            let (host, port) = url.strip_prefix("https://")?.rsplit_once(':')?;
+            Some(Address {
+                host: host.trim_matches(['[', ']']).to_owned(),
+                client_port: port.parse().ok()?,
+                ..Address::default()
+            })
+        };
+
+        // Without its newline, a line was cut off, and its last address may be wrong.
+        let (complete_lines, _) = text.rsplit_once('\n').unwrap_or_default();
+        let mut members = Vec::new();
+        for address in complete_lines.split([',', '\n']).filter_map(parse) {
+            if !members.contains(&address) {
+                members.push(address);
+            }
+        }
+        members
     }
 
     /// Writes `node.json`.
