@@ -1,10 +1,12 @@
 # shellcheck shell=sh
-# The warning about linked sites before a removal. scripts/package.py copies this file into the packages' scripts.
+# What a removal needs to know about linked sites. scripts/package.py copies this file into the packages' scripts.
 
-# warn_of_links CONSEQUENCE: prints nothing on a host without links, and never fails. It works without cfgctl.
+# Prints the links, and fails on a host without any. It works without cfgctl.
+list_links() { [ -f /etc/cfgstore/links ] && grep -as '^[[:space:]]*[^#[:space:]]' /etc/cfgstore/links; }
+
+# warn_of_links CONSEQUENCE: prints nothing on a host without links, and never fails.
 warn_of_links() {
-    [ -f /etc/cfgstore/links ] || return 0
-    links=$(grep -as '^[[:space:]]*[^#[:space:]]' /etc/cfgstore/links) || return 0
+    links=$(list_links) || return 0
     echo "cfgstore: warning: these applications get their variables from cfgstore:"
     printf '%s\n' "$links" | sed 's/^/    /'
     echo "cfgstore: $1"
