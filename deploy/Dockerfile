@@ -32,7 +32,9 @@ RUN apt-get update \
     && rm -rf /var/lib/apt/lists/* \
     && groupadd --gid 10001 cfgstore \
     && useradd --uid 10001 --gid 10001 --home-dir /var/lib/cfgstore --shell /usr/sbin/nologin cfgstore \
-    && install -d -m 700 -o cfgstore -g cfgstore /var/lib/cfgstore /var/backups/cfgstore
+    && install -d -m 700 -o cfgstore -g cfgstore /var/lib/cfgstore
+# A new store serves no data beside backups that it cannot list, and the container may run as another user.
+RUN install -d -m 755 -o cfgstore -g cfgstore /var/backups/cfgstore
 # A Compose file for etcd names its program, its usual data directories, and etcdctl as the health check. The other
 # commands of cfgctl are not quite those of etcdctl, so they are refused under that name.
 RUN install -d -m 700 -o cfgstore -g cfgstore /etcd-data /var/lib/etcd \

@@ -61,12 +61,14 @@ server() {
 }
 
 # A member that a web server's user runs could not create this folder. Without a store, it belongs to root, and
-# `cfgctl cluster create` or `cfgctl join` gives it to the store's user.
+# `cfgctl cluster create` or `cfgctl join` gives it to the store's user. Until then, every user may see that it is empty,
+# because a new store serves no data beside a folder that it cannot read.
 create_backup_folder() {
     local backups=/var/backups/cfgstore owner
     owner=$(stat -L -c %u /var/lib/cfgstore 2>/dev/null || echo 0)
     [ -e $backups ] || install -d -m 700 -o "$owner" $backups ||
         echo "install: cannot create $backups; a member of a cluster needs it, or --backup-dir" >&2
+    [ -e /var/lib/cfgstore ] || find $backups -maxdepth 0 -type d -user root -empty -exec chmod 755 {} + || true
 }
 
 c-runtime() {

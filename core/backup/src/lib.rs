@@ -20,6 +20,7 @@ use chrono::{DateTime, NaiveDateTime};
 use serde::{Deserialize, Serialize};
 
 pub use archive::{Manifest, available_master_keys, open, open_file, read_archive, write_archive};
+pub use cfgstore_os::data_dir::default_backup_dir as default_dir;
 pub use error::OpenError;
 pub use restore::{Restore, RevisionJump, load_local_master_keys, read_recovery_key};
 
@@ -50,7 +51,7 @@ pub struct StoreOverview {
     pub data_dir: PathBuf,
     /// The directory of the backups.
     pub backup_dir: PathBuf,
-    /// The newest backup of an earlier store whose data is lost. It is `None` if no store was lost.
+    /// The newest backup, if the running store serves no data because it has started empty beside it.
     pub orphan: Option<PathBuf>,
     /// The running member's cluster id, or 0.
     pub cluster_id: u64,
@@ -69,29 +70,13 @@ pub struct StoreOverview {
     /// The members and hosts for which a restored cluster would wait, by their names.
     #[serde(default)]
     pub machines: BTreeMap<String, MissingMachine>,
-    /// Whether the member runs no command that could copy a backup elsewhere.
-    #[serde(default)]
-    pub lacks_backup_command: bool,
     /// The store keys of the most recently changed variables, each with a hash of its stored value. A restore compares
     /// the hashes with the backup, and warns of the variables that it reverts.
     #[serde(default)]
     pub variables: Vec<(String, u64)>,
-    /// Whether an automatic backup of changed variables or encryption keys may be about to follow.
-    #[serde(default)]
-    pub expects_backup: bool,
     /// Whether the running member reaches no majority.
     #[serde(default)]
     pub is_cut_off: bool,
-}
-
-/// Returns the default directory for the backups of a data directory.
-pub fn default_dir(data_dir: &Path) -> PathBuf {
-    let data_dir = std::path::absolute(data_dir).unwrap_or_default();
-    let name = data_dir.file_name().unwrap_or_default().display();
-    if data_dir == Path::new("/var/lib/cfgstore") {
-        return "/var/backups/cfgstore".into();
-    }
-    data_dir.with_file_name(format!("{name}-backups"))
 }
 
 /// Returns the name of a [`Backup`].

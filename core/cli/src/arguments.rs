@@ -300,6 +300,13 @@ pub enum Command {
         #[arg(long)]
         yes: bool,
     },
+    /// Let a store that has lost its data serve as an empty one
+    ///
+    /// A store that starts empty beside the backups of an earlier one, or with --require-membership, serves no data. To
+    /// get the data back, run `backup restore` or `join` instead of this command.
+    ///
+    /// This deletes no backup, and refuses a store that has data.
+    StartFresh,
     /// Log in to a cluster, and save the login as a context
     ///
     /// In a CI job, set $CFGSTORE_TOKEN instead.

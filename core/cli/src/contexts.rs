@@ -128,7 +128,10 @@ fn choose_login(connection: &Connection, command: [&str; 2]) -> Result<Option<Lo
         ["cluster", "init"] | ["snapshot", "restore" | "status"] => Ok(None),
 
         // These commands act on this host's files or server.
-        ["join" | "leave" | "backup" | "stop" | "doctor" | "mirror", _]
+        [
+            "join" | "leave" | "start-fresh" | "backup" | "stop" | "doctor" | "mirror",
+            _,
+        ]
         | ["ui", "enable" | "disable"]
         | ["env", "link" | "unlink" | "links" | "override"]
         | ["cluster", "create"]

@@ -36,7 +36,7 @@ macro_rules! codes {
 codes! {
     /// A member with `--secure` refuses clients until authentication is enabled. The request had no effect.
     AuthDisabled = "AUTH_DISABLED",
-    /// A member cannot write or copy its backups, or has started empty beside them. This is only a warning.
+    /// A member cannot write or copy its backups. This is only a warning.
     BackupProblem = "BACKUP_PROBLEM",
     /// A TLS certificate has expired.
     CertificateExpired = "CERTIFICATE_EXPIRED",
@@ -59,6 +59,8 @@ codes! {
     /// The member's disk is full or hangs, or its replication makes no progress. The request had no effect, and
     /// another member may serve it.
     MemberStalled = "MEMBER_STALLED",
+    /// The store serves no data until a restore, a join or a fresh start. The request had no effect.
+    NoData = "NO_DATA",
     /// The request reached no member that serves its caller, so it is safe to retry.
     NotSent = "NOT_SENT",
     /// A protected prefix requires a change set, or more approvals.

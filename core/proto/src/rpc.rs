@@ -41,6 +41,8 @@ pub struct Rpc {
     pub long_running: bool,
     /// A learner serves the call. For `Range`, the service also requires a serializable request.
     pub on_learners: bool,
+    /// A store that serves no data answers the call, which only describes the server.
+    pub without_data: bool,
     /// An agent forwards the call to the members instead of serving it.
     forwarded: bool,
     /// Replaces the rule of [`Rpc::json_paths`]. A row with an empty list must state why it has no path.
@@ -70,10 +72,10 @@ pub static RPCS: &[Rpc] = &[
     rpc("/etcdserverpb.Cluster/MemberAdd", Root).json(&["cluster/member/add"]),
     rpc("/etcdserverpb.Cluster/MemberRemove", Root).json(&["cluster/member/remove"]),
     rpc("/etcdserverpb.Cluster/MemberUpdate", Root).json(&["cluster/member/update"]),
-    rpc("/etcdserverpb.Cluster/MemberList", User).retryable().json(&["cluster/member/list"]),
+    rpc("/etcdserverpb.Cluster/MemberList", User).without_data().retryable().json(&["cluster/member/list"]),
     rpc("/etcdserverpb.Cluster/MemberPromote", Root).json(&["cluster/member/promote"]),
     rpc("/etcdserverpb.Maintenance/Alarm", User).json(&["maintenance/alarm"]),
-    rpc("/etcdserverpb.Maintenance/Status", User).retryable().on_learners().json(&["maintenance/status"]),
+    rpc("/etcdserverpb.Maintenance/Status", User).without_data().retryable().on_learners().json(&["maintenance/status"]),
     rpc("/etcdserverpb.Maintenance/Defragment", Root).json(&["maintenance/defragment"]),
     rpc("/etcdserverpb.Maintenance/Hash", Root).retryable().json(&["maintenance/hash"]),
     rpc("/etcdserverpb.Maintenance/HashKV", Root).retryable().json(&["maintenance/hashkv"]),
@@ -104,13 +106,13 @@ pub static RPCS: &[Rpc] = &[
     rpc("/v3electionpb.Election/Resign", Keys).json(&["election/resign"]),
     rpc("/v3lockpb.Lock/Lock", Keys).long_running().json(&["lock/lock"]),
     rpc("/v3lockpb.Lock/Unlock", Keys).json(&["lock/unlock"]),
-    rpc("/grpc.health.v1.Health/Check", Nothing).retryable().on_learners(),
-    rpc("/grpc.health.v1.Health/List", Nothing).on_learners(),
-    rpc("/grpc.health.v1.Health/Watch", Nothing).long_running().on_learners(),
+    rpc("/grpc.health.v1.Health/Check", Nothing).without_data().retryable().on_learners(),
+    rpc("/grpc.health.v1.Health/List", Nothing).without_data().on_learners(),
+    rpc("/grpc.health.v1.Health/Watch", Nothing).without_data().long_running().on_learners(),
     rpc("/cfgstore.v1.Access/Watch", User).long_running(),
     rpc("/cfgstore.v1.Access/Identity", User).retryable(),
     rpc("/cfgstore.v1.Access/ChangePassword", User),
-    rpc("/cfgstore.v1.Agent/Status", Nothing).retryable().long_running().on_learners().not_forwarded(),
+    rpc("/cfgstore.v1.Agent/Status", Nothing).without_data().retryable().long_running().on_learners().not_forwarded(),
     rpc("/cfgstore.v1.Agent/Hold", Keys).long_running().on_learners().not_forwarded(),
     rpc("/cfgstore.v1.ChangeSets/Propose", Keys),
     rpc("/cfgstore.v1.ChangeSets/Get", Keys).retryable(),
@@ -163,7 +165,7 @@ pub static RPCS: &[Rpc] = &[
     rpc("/cfgstore.v1.Nodes/Remove", Root),
     rpc("/cfgstore.v1.Nodes/RotateCa", Root),
     rpc("/cfgstore.v1.Nodes/OwnStatus", User).retryable().on_learners(),
-    rpc("/cfgstore.v1.Nodes/Status", Root).retryable().on_learners(),
+    rpc("/cfgstore.v1.Nodes/Status", Root).without_data().retryable().on_learners(),
     rpc("/cfgstore.v1.Notifications/Set", Root),
     rpc("/cfgstore.v1.Notifications/Remove", Root),
     rpc("/cfgstore.v1.Notifications/List", Root).retryable(),
@@ -233,6 +235,7 @@ const fn rpc(path: &'static str, needs: Needs) -> Rpc {
         waits_for_mirror: false,
         long_running: false,
         on_learners: false,
+        without_data: false,
         forwarded: true,
         json: None,
     }
@@ -269,6 +272,11 @@ impl Rpc {
 
     const fn on_learners(mut self) -> Rpc {
         self.on_learners = true;
+        self
+    }
+
+    const fn without_data(mut self) -> Rpc {
+        self.without_data = true;
         self
     }
 

@@ -35,6 +35,8 @@ pub struct BackupState {
     pub has_hook: bool,
     /// When the newest one of this store was taken, in Unix seconds.
     pub newest: Option<u64>,
+    /// The newest revision that a backup on another machine is known to have, or 0.
+    pub copied_revision: i64,
     /// The problems with the backups. Each says what is wrong and what to do.
     pub problems: Vec<String>,
     /// The hook's own output, which is also a part of one of the `problems`. It may contain a password, so it is cut

@@ -35,6 +35,7 @@ use tonic::Status;
 
 use crate::auth::{self, Authenticator};
 use crate::config::Config;
+use crate::no_data::NoData;
 use crate::secrets::Secrets;
 use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::tasks::compactor;
@@ -70,6 +71,8 @@ pub struct Context {
     pub(crate) web_role_wanted: tokio::sync::Notify,
     /// The replica of the store.
     pub member: Member,
+    /// Why the store serves no data. That ends only with this server.
+    pub no_data: Option<NoData>,
     pub(crate) auth: Authenticator,
     pub(crate) audit: AuditLog,
     pub(crate) hub: Hub,
@@ -128,6 +131,7 @@ impl Context {
         };
         let is_standalone = config.peer_urls.is_empty() && member.members().len() == 1;
         Context {
+            no_data: NoData::read(&config, &member.state()),
             transport_warnings: config.transport_warnings(),
             was_reached: false.into(),
             reachability_wanted: Default::default(),
@@ -193,28 +197,16 @@ impl Context {
         }
     }
 
-    /// Reports a server with `--require-membership` that has only a private store.
-    pub fn membership_finding(&self) -> Option<Finding> {
-        let message = "this server has --require-membership, but belongs to no cluster";
-        let remedy = "run `cfgctl join` here, or `cfgctl cluster create` for a new cluster; if it has lost its data, \
-                      first run `cfgctl cluster remove NAME` on another member";
-        let is_outside = self.config.require_membership && self.config.peer_urls.is_empty();
-        is_outside.then(|| Topic::Member.problem("no_membership", message, self.unless_data_is_lost(remedy)))
-    }
-
-    /// Replaces the advice to create a cluster if this store has started empty beside the backups of an earlier one.
-    pub fn unless_data_is_lost<'a>(&self, advice: &'a str) -> &'a str {
-        if self
-            .config
-            .data_dir
-            .join(cfgstore_os::data_dir::STARTED_EMPTY)
-            .exists()
-        {
-            "this host has backups of an earlier store, so run `cfgctl backup restore` if no member is left; otherwise \
-             run `cfgctl cluster remove NAME` on another member, and `cfgctl join` here"
-        } else {
-            advice
+    /// Reports a store that takes no writes: it serves no data, or is private although the server has
+    /// `--require-membership`.
+    pub(crate) fn membership_finding(&self) -> Option<Finding> {
+        if let Some(no_data) = self.no_data {
+            return Some(no_data.finding());
         }
+        let message = "this server has --require-membership, but belongs to no cluster";
+        let remedy = "run `cfgctl join` here, or `cfgctl cluster create` for a new cluster";
+        let is_outside = self.config.require_membership && self.config.peer_urls.is_empty();
+        is_outside.then(|| Topic::Member.problem("no_membership", message, remedy))
     }
 
     /// Returns whether this member refuses most calls, as etcd's learners do. One that has joined serves its host's PHP.

@@ -65,6 +65,7 @@ async fn health(ctx: &Context, excluded: &HashSet<&str>, serializable: bool) -> 
     let stall = ctx.member.check_progress();
     let fault = match alarms(ctx).into_iter().find(|alarm| !excluded.contains(alarm)) {
         Some(alarm) => Some(format!("ALARM {alarm}")),
+        None if ctx.no_data.is_some() => Some("NO DATA".to_owned()),
         None if serializable => None,
         None if ctx.membership_finding().is_some() => Some("NO CLUSTER".to_owned()),
         None if stall.is_some() => stall.map(|stall| format!("STALLED: {stall}")),

@@ -20,6 +20,9 @@ mod convert;
 // A member's settings.
 mod config;
 
+// A new store that must not pass for an empty one.
+mod no_data;
+
 // The encryption keys of environments.
 mod secrets;
 
@@ -65,5 +68,6 @@ pub use features::join::records::permanent_records;
 pub use features::join::status_from_error;
 pub use features::join::unheard::known_machines;
 pub use features::sign_on::{Person, Session, SignOn};
+pub use no_data::NoData;
 pub use server::Server;
 pub use service::snapshot::snapshot_source;

@@ -23,6 +23,7 @@ use futures_util::future::BoxFuture;
 use crate::config::Config;
 use crate::context::Context;
 use crate::features::{self, Features};
+use crate::no_data;
 use crate::service::Gate;
 use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::tasks::disk_alarm::DiskAlarm;
@@ -128,6 +129,7 @@ impl Server {
                 compared.compacting(before, revision);
             }
         });
+        no_data::decide_for_new_store(&config)?;
         let member = Member::open(member_config).await?;
         let ctx = Arc::new(Context::new(member.clone(), config, hashes, certificates));
         // This is the only call of `set`, so it cannot fail.
@@ -164,8 +166,11 @@ impl Server {
         lock: TrackedFile,
     ) -> Result<(MirrorThread, Serving, Tasks, Urls), StartError> {
         zookeeper::check_prefix(ctx)?;
-        let thread =
-            crate::mirror::start(ctx.member.clone(), ctx.secrets.clone(), &ctx.config, rules).await?;
+        if let Some(no_data) = ctx.no_data {
+            tracing::error!("{}", no_data.message());
+        }
+        let (member, secrets) = (ctx.member.clone(), ctx.secrets.clone());
+        let thread = crate::mirror::start(member, secrets, &ctx.config, rules, ctx.no_data).await?;
         let opened = HostServices::open_discovery(&ctx.config, thread.mirror(), None);
         let (discovery, urls) = match opened.and_then(|discovery| Ok((discovery, listeners.publish()?))) {
             Ok(opened) => opened,

@@ -96,6 +96,7 @@ impl Warning {
                 (Topic::Secrets, Problem, "see docs/troubleshooting/secrets.md")
             }
             Some(ErrorCode::RecoveryKeyUnsaved) => (Topic::Secrets, Warning, "see docs/env/secrets.md"),
+            Some(ErrorCode::NoData) => (Topic::Member, Problem, "see docs/operate/backup.md"),
             Some(ErrorCode::BackupProblem) => (Topic::Backup, Problem, "see docs/operate/backup.md"),
             // Any other warning is reported as one about a server's settings.
             _ => (Topic::Exposure, Warning, "change the settings of that server"),

@@ -40,7 +40,7 @@ def test_make_install_gives_the_backup_folder_to_the_user_of_the_store(host):
 
 
 def test_a_new_cluster_takes_backups_if_its_store_is_newer_than_the_installation(host):
-    assert host.sh(f"{INSTALL}; {BACKUPS_OWNER}") == "root 700"
+    assert host.sh(f"{INSTALL}; {BACKUPS_OWNER}") == "root 755"
     host.sh(f"{WEB_STORE}; cfgctl --timeout 60 cluster create --address 127.0.0.1")
     assert host.sh("cfgctl --timeout 60 backup create").startswith("/var/backups/cfgstore/")
     assert host.sh(BACKUPS_OWNER) == "www-data 700"

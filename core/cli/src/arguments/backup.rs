@@ -15,6 +15,14 @@ pub enum BackupCommand {
     List,
     /// Create a backup now, and print its path; works without a quorum
     Create,
+    /// Confirm that a backup and the recovery key are on other machines
+    ///
+    /// On a store with one member, `env clean` refuses and `doctor` reports a problem until you have done this, or
+    /// until the command of --on-backup has succeeded for a backup with the present secrets.
+    ConfirmCopy {
+        /// The backup that you have copied, as `backup create` or `backup list` names it
+        file: PathBuf,
+    },
     /// Restore one prefix, a standalone host, or the first member of a lost cluster
     ///
     /// Without --prefix, the backup replaces this host's store. The name, address and ports default to those of the

@@ -338,6 +338,8 @@ sudo cfgctl token revoke ID
 sudo cfgctl backup list
 # Back up now
 sudo cfgctl backup create
+# Confirm that you have copied that backup to another machine
+sudo cfgctl backup confirm-copy FILE
 # Restore the newest backup
 sudo cfgctl backup restore
 # Bring back one folder

@@ -51,7 +51,10 @@ pub const GROUPS: &[(&str, &str)] = &[
         "exec entrypoint lock locks service notify",
     ),
     ("Login and permissions", "login context auth user invite role"),
-    ("Set up a cluster", "cluster join leave token tls member"),
+    (
+        "Set up a cluster",
+        "cluster join leave start-fresh token tls member",
+    ),
     ("Back up and migrate", "backup snapshot mirror migrate zookeeper"),
     (
         "Monitor and diagnose",

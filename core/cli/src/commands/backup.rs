@@ -63,6 +63,16 @@ pub async fn run(
             }
             out.print(saved["file"].as_str().unwrap_or_default().to_owned(), saved)
         }
+        BackupCommand::ConfirmCopy { file } => {
+            clients::require_store(connection)?;
+            let server = LocalServer::connect(connection).await?;
+            let file = file.to_string_lossy();
+            let _: serde_json::Value = server.call("backup/confirm-copy", &file).await?;
+            out.print(
+                format!("Noted that {file} is on another machine."),
+                json!({ "file": file }),
+            )
+        }
         BackupCommand::List => {
             let (_, overview) = connect_as_owner(connection).await?;
             let dir = overview.backup_dir;

@@ -5,6 +5,7 @@
 //! stopping the rest. The probe for cfgctl itself is only a thread.
 
 mod cluster;
+mod copies;
 mod environment;
 mod files;
 mod flags;

@@ -29,6 +29,7 @@ mod releases;
 mod schema;
 mod services;
 mod snapshot;
+mod start_fresh;
 mod status;
 mod stop;
 mod tls;
@@ -94,6 +95,7 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
         }
         Command::Cluster(ClusterCommand::RotateCa) => join::rotate_ca(&connect(connection)?, output).await,
         Command::Leave { force, yes } => join::leave(connection, force, yes, output).await,
+        Command::StartFresh => start_fresh::run(connection, output).await,
         Command::Join(arguments) => join::join(connection, arguments, output).await,
         Command::Login { token, name } => login::login(token.as_ref(), &name, output).await,
         Command::Context(command) => login::context(command, output),

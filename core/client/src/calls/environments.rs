@@ -20,10 +20,11 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::message::Message;
 use crate::transport::call::{Call, send};
 
+pub use pb::recovery::Elsewhere;
 pub use pb::variable_result::Kind as ResultKind;
 pub use pb::variable_write::Secrecy;
 pub use pb::{
-    DeclareEnvironmentRequest, Environment, LeftOutVariable, VariableResult, VariableWrite,
+    DeclareEnvironmentRequest, Environment, LeftOutVariable, Recovery, VariableResult, VariableWrite,
     WriteVariablesRequest, WriteVariablesResponse,
 };
 
@@ -57,8 +58,18 @@ pub fn needed_for(name: &str, variables: &Variables) -> Variables {
 impl Client {
     /// Lists the environments in which the caller may read or write a variable.
     pub async fn environments(&self) -> Result<Vec<Environment>> {
+        self.list_environments(pb::ListEnvironmentsRequest::default())
+            .await
+    }
+
+    /// Like [`Client::environments`], and says of each whether it would survive the loss of a machine.
+    pub async fn environments_with_recovery(&self) -> Result<Vec<Environment>> {
+        self.list_environments(pb::ListEnvironmentsRequest { with_recovery: true })
+            .await
+    }
+
+    async fn list_environments(&self, request: pb::ListEnvironmentsRequest) -> Result<Vec<Environment>> {
         let call = Call::read("listing the environments", b"");
-        let request = pb::ListEnvironmentsRequest {};
         let response = send!(self, call, EnvironmentsClient, list, request).await?;
         Ok(response.environments)
     }

@@ -86,6 +86,7 @@ fn of_error_code(code: ErrorCode, grpc_code: Code) -> (ErrorKind, Effect) {
         E::NotSent => (ErrorKind::Unavailable, NotDone),
         // Callers take `Unsupported` for etcd, and go on without the call.
         E::VersionTooOld => (ErrorKind::Unavailable, Refused),
+        E::NoData => (ErrorKind::Unavailable, Refused),
         E::AuthDisabled if grpc_code == Code::Unavailable => (ErrorKind::Unavailable, NotDone),
         E::TlsFailed | E::CertificateExpired => (ErrorKind::Tls, Refused),
         E::Contention | E::KeyChanged => (ErrorKind::Conflict, Refused),

@@ -44,7 +44,7 @@ pub(super) struct BackupFiles {
 }
 
 impl BackupFiles {
-    fn store_id(&self) -> String {
+    pub fn store_id(&self) -> String {
         format!("{:x}", self.ctx.member.cluster_id())
     }
 
@@ -54,24 +54,6 @@ impl BackupFiles {
         let mut backups = list_backups(&self.dir)?;
         backups.retain(|backup| backup.store == self.store_id() && backup.time_ms <= now_unix_ms() as i64);
         Ok(backups)
-    }
-
-    /// Returns the newest backup of another store, which suggests that this member has lost its data. It returns `None`
-    /// if a join, a leave or a restore has replaced that store on purpose.
-    pub fn find_backup_of_lost_store(&self) -> Option<Backup> {
-        let config = &self.ctx.config;
-        let has_joined = config
-            .node
-            .as_ref()
-            .is_some_and(|node| node.has_joined || node.members.len() > 1);
-        let has_left = config.data_dir.join(cfgstore_os::data_dir::LEFT).exists();
-        let is_restored = !self.ctx.member.state().ancestors().is_empty();
-
-        let backups = list_backups(&self.dir).ok()?;
-        if has_joined || has_left || is_restored {
-            return None;
-        }
-        backups.into_iter().find(|backup| backup.store != self.store_id())
     }
 
     /// Returns the manifest that a backup of `state` would have now. Only a member of a cluster with join tokens has a
@@ -128,7 +110,7 @@ impl BackupFiles {
     }
 
     /// Reads a backup back, and returns its revision.
-    fn verify_backup(&self, file: &Path) -> io::Result<i64> {
+    pub fn verify_backup(&self, file: &Path) -> io::Result<i64> {
         let skip_hash_check = false;
         let opened = open_file(
             File::open(file)?,

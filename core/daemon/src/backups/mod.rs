@@ -4,6 +4,7 @@
 //! tokens, after a change of an environment's variables, or by a command. The files are the only lasting record, so
 //! each decision starts from them.
 
+mod copied;
 mod files;
 mod wording;
 
@@ -16,11 +17,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cfgstore_backup::{
-    Backup, StoreOverview, VARIABLES_BACKUP_KIND, WARNING_PREFIX, default_dir, read_archive,
+    Backup, StoreOverview, VARIABLES_BACKUP_KIND, WARNING_PREFIX, default_dir, list_backups, read_archive,
 };
 use cfgstore_common::IgnorePoison;
 use cfgstore_join::{HOST_USER_PREFIX, now};
-use cfgstore_os::data_dir::{LOST_BACKUP_HOOK, STARTED_EMPTY, set_marker_file};
+use cfgstore_os::data_dir::LOST_BACKUP_HOOK;
 use cfgstore_server::{Context, is_store_unwritten};
 use cfgstore_server_base::metrics::{Collector, Samples, catalog};
 use cfgstore_server_base::supervisor::BackupState;
@@ -56,11 +57,13 @@ pub(crate) struct Backups {
     state: watch::Sender<BackupState>,
     /// The present problem of each task that has one, by the task's name, such as `schedule` or `hook`.
     problems: Mutex<BTreeMap<&'static str, String>>,
+    /// Held while a copy is recorded.
+    copy_lock: tokio::sync::Mutex<()>,
 }
 
 /// Returns the directory from `--backup-dir`, or else from `CFGSTORE_BACKUP_DIR`. The packaged systemd unit sets the
 /// variable instead of the flag, because `--config-file` would override the flag.
-fn configured_dir(flags: &BackupFlags) -> Option<PathBuf> {
+pub(crate) fn configured_dir(flags: &BackupFlags) -> Option<PathBuf> {
     let from_environment = std::env::var_os("CFGSTORE_BACKUP_DIR").map(PathBuf::from);
     std::path::absolute(flags.backup_dir.clone().or(from_environment)?).ok()
 }
@@ -83,10 +86,14 @@ pub(crate) async fn build_overview(
         ..StoreOverview::default()
     };
     let Some(backups) = backups else { return overview };
-    overview.orphan = backups
-        .find_backup_of_lost_store()
-        .await
-        .map(|backup| backup.file);
+    if backups.files.ctx.no_data.is_some() {
+        let found = backups.run_blocking(|files| list_backups(&files.dir)).await;
+        overview.orphan = found
+            .unwrap_or_default()
+            .into_iter()
+            .next()
+            .map(|newest| newest.file);
+    }
 
     let member = &backups.files.ctx.member;
     let state = member.state();
@@ -95,8 +102,6 @@ pub(crate) async fn build_overview(
     overview.revision = state.revision();
     overview.environments = state.environments().map(ToString::to_string).collect();
     overview.variables = hash_newest_variables(&state);
-    overview.expects_backup = !backups.interval.is_zero() && backups.files.has_new_variables();
-    overview.lacks_backup_command = backups.files.hook.is_none();
 
     // Each joined machine has a user, and those that are no members are application hosts.
     let joined = state
@@ -162,7 +167,9 @@ impl Backups {
             .on_backup
             .clone()
             .filter(|command| !command.trim().is_empty());
+        let copied_revision = copied::load(&ctx.config.data_dir, &format!("{:x}", ctx.member.cluster_id()));
         state.send_modify(|state| {
+            state.copied_revision = copied_revision;
             state.is_enabled = !interval.is_zero();
             state.has_hook = hook.is_some();
         });
@@ -177,14 +184,17 @@ impl Backups {
             interval,
             state,
             problems: Mutex::default(),
+            copy_lock: Default::default(),
         }
     }
 
-    /// Runs all tasks, and never returns. On an agent, which passes `None`, it only waits.
+    /// Runs all tasks, and never returns. On an agent, which passes `None`, it only waits. So it does for a store that
+    /// serves no data, whose backups would pass for those of the lost one.
     pub async fn run(backups: Option<&Backups>) -> Infallible {
-        if let Some(backups) = backups {
+        if let Some(backups) = backups
+            && backups.files.ctx.no_data.is_none()
+        {
             tokio::join!(
-                backups.report_lost_data(),
                 backups.run_schedule(),
                 backups.watch_variables(),
                 backups.run_hook()
@@ -216,32 +226,29 @@ impl Backups {
         self.files.ctx.config.node.is_none() && is_store_unwritten(&self.files.ctx.member.state())
     }
 
-    /// Returns a backup that suggests that this member has lost its data. See
-    /// [`BackupFiles::find_backup_of_lost_store`].
-    async fn find_backup_of_lost_store(&self) -> Option<Backup> {
-        self.run_blocking(|files| Ok(files.find_backup_of_lost_store()))
-            .await
-            .ok()?
+    /// Records that the backup with this file's name is on another machine.
+    pub async fn confirm_copy(&self, file: &Path) -> Result<(), String> {
+        let backups = self.run_blocking(BackupFiles::list_backups).await?;
+        let mut files = backups.into_iter().map(|backup| backup.file);
+        let Some(own) = files.find(|own| own.file_name() == file.file_name()) else {
+            return Err(BackupProblem::NotOfThisStore { dir: &self.files.dir }.into_text());
+        };
+        let revision = self.run_blocking(move |files| files.verify_backup(&own)).await?;
+        self.record_copy(revision).await
     }
 
-    /// Warns for as long as this store is new although there are backups of an earlier one. This runs even if backups
-    /// are off, because a member that has lost its directory starts as a single host.
-    async fn report_lost_data(&self) {
-        // Until a member has the data, it does not know the id of a restored cluster.
-        self.files.ctx.member.ready().await;
-        // While this file exists, the server's messages do not advise creating a new cluster.
-        let marker_file = self.files.ctx.config.data_dir.join(STARTED_EMPTY);
-        while let Some(Backup { store, .. }) = self.find_backup_of_lost_store().await {
-            set_marker_file(&marker_file, true);
-            let problem = BackupProblem::DataMayBeLost {
-                dir: &self.files.dir,
-                store: &store,
-            };
-            self.set_problem("data", Some(problem.into_text()));
-            sleep(POLL_INTERVAL).await;
+    /// Records that a backup with this revision is on another machine.
+    async fn record_copy(&self, revision: i64) -> Result<(), String> {
+        // Both writers of the file use one temporary name.
+        let _writing = self.copy_lock.lock().await;
+        if revision > self.state.borrow().copied_revision {
+            self.run_blocking(move |files| {
+                copied::save(&files.ctx.config.data_dir, files.store_id(), revision)
+            })
+            .await?;
+            self.state.send_modify(|state| state.copied_revision = revision);
         }
-        set_marker_file(&marker_file, false);
-        self.set_problem("data", None);
+        Ok(())
     }
 
     /// Warns after a restore if the backed-up member had `--on-backup`, and this one has not. A restore does not bring
@@ -387,6 +394,9 @@ impl Backups {
                 continue;
             };
 
+            // The revision is read first, because the hook may move the file away.
+            let backup = file.clone();
+            let revision = self.run_blocking(move |files| files.verify_backup(&backup)).await;
             let mut words = Vec::from_iter(hook.split_whitespace().map(str::to_owned));
             words.push(file.display().to_string());
             let failure = run_for_error(&words, HOOK_TIMEOUT).await.err();
@@ -395,6 +405,7 @@ impl Backups {
             } else {
                 last_copied = file.clone();
                 delay = POLL_INTERVAL;
+                self.set_problem("copy", self.record_copy(revision.unwrap_or(0)).await.err());
             }
             self.state
                 .send_modify(|state| state.hook_error = failure.as_deref().map(to_ascii));

@@ -7,12 +7,12 @@ use cfgstore_os::Machine;
 
 /// A problem of the automatic backups. Its text follows the prefix `backups: `, so "none" and "one" mean backups.
 pub(super) enum BackupProblem<'a> {
-    /// The store is new, although `dir` has backups of the store with this id.
-    DataMayBeLost { dir: &'a Path, store: &'a str },
     /// The member has had no `--on-backup` since a restore. `file` names the program that it had before.
     HookLost { file: &'a Path },
     /// The command of `--on-backup` has failed.
     HookFailed { cause: String },
+    /// A backup that somebody has confirmed as copied is none of those in `dir`.
+    NotOfThisStore { dir: &'a Path },
     /// A scheduled backup is late, because no majority confirms that this member's data is current.
     Overdue,
     /// The directory of the backups cannot be read or written.
@@ -22,12 +22,6 @@ pub(super) enum BackupProblem<'a> {
 impl BackupProblem<'_> {
     pub fn into_text(self) -> String {
         match self {
-            BackupProblem::DataMayBeLost { dir, store } => format!(
-                "DATA MAY BE LOST: this store started empty, but {} has backups of an earlier one. If this was a \
-                 member of a cluster that still works, use `cfgctl cluster remove NAME` there and join again. Otherwise \
-                 run `cfgctl backup restore`, or move the files *-{store}-* away to dismiss this",
-                dir.display()
-            ),
             BackupProblem::HookLost { file } => Machine::detect().adapt_hint(&format!(
                 "none has left this machine since the restore, which lost the --on-backup command; set it again \
                  ({file:?} names its program), or do without it: `sudo rm {file:?}`"
@@ -35,6 +29,11 @@ impl BackupProblem<'_> {
             BackupProblem::HookFailed { cause } => {
                 format!("--on-backup failed ({cause}); try it as the server's user")
             }
+            BackupProblem::NotOfThisStore { dir } => format!(
+                "{} has no backup of this store with that name; copy the file that `cfgctl backup create` prints, and \
+                 name that",
+                dir.display()
+            ),
             BackupProblem::Overdue => {
                 "one is overdue, because this member lags or has no leader; start the others".to_owned()
             }

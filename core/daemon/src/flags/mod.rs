@@ -237,8 +237,8 @@ pub struct Flags {
     /// Afterwards, add new members and remove the option
     #[arg(long, switch = false, help_heading = "Cluster")]
     force_new_cluster: bool,
-    /// Fail /readyz unless this server is a member of a cluster, and take no writes until it has created, joined or
-    /// restored one. Set it where a member can restart with an empty volume
+    /// Fail /readyz and take no writes unless this server is a member of a cluster. A new store serves no reads either,
+    /// until it has created, joined or restored one. Set it where a member can restart with an empty volume
     #[arg(long, switch = false, help_heading = "Cluster")]
     require_membership: bool,
     /// Reject membership changes that could cause a loss of quorum

@@ -5,21 +5,22 @@
 //!
 //! A host is a *single host* with a store of its own, a member of a cluster, or an agent without a store.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use cfgstore_client::Result;
 use cfgstore_host::host::report::host_name;
 use cfgstore_join::{IdentityFolder, Keychain, enroll, local};
 use cfgstore_os::data_dir::{self, ReplaceScope, StagingPurpose};
-use cfgstore_server::{Context, status_from_error};
+use cfgstore_server::{Context, NoData, status_from_error};
 use cfgstore_server_base::supervisor::LocalCall;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use super::settings::is_autostarted;
-use super::wording::{CommandError, request_error};
-use super::{Host, RunningServer, StopReason, join, leave};
+use super::wording::{CommandError, request_error, request_error_with_hint};
+use super::{Host, RunningServer, StopReason, join, leave, lost_store};
 use crate::backups::{Backups, build_overview};
 
 /// The allowed lifetimes of a new cluster's certificates.
@@ -68,6 +69,7 @@ async fn handle_call(
     call: &LocalCall,
     commit: &mut Option<CommitFn>,
 ) -> Result<Value> {
+    check_has_data(running, &call.name)?;
     let mut changed = local::RoleChangeResponse::default();
     match call.name.as_str() {
         "role" => return Ok(json!(describe_role(host, running).await?)),
@@ -80,6 +82,13 @@ async fn handle_call(
             let (file, is_confirmed) = backups.create_manual_backup().await.map_err(request_error)?;
             return Ok(json!({ "file": file.to_string_lossy(), "confirmed": is_confirmed }));
         }
+        "backup/confirm-copy" => {
+            let backups = backups.ok_or(CommandError::NoStore)?;
+            let file: PathBuf = parse_request(call)?;
+            backups.confirm_copy(&file).await.map_err(request_error)?;
+            return Ok(json!({}));
+        }
+        "start-fresh" => *commit = lost_store::prepare_fresh_start(host, running)?,
         "console/enable" => {
             return super::console::set_enabled(host, running, Some(parse_request(call)?)).await;
         }
@@ -96,6 +105,23 @@ async fn handle_call(
     // The failure of an earlier switch no longer matters.
     host.switch_failure.take();
     Ok(json!(changed))
+}
+
+/// Fails if the store serves no data, and the call would take it for one that does.
+fn check_has_data(running: &RunningServer, call: &str) -> Result<()> {
+    let Some(no_data) = running.context().and_then(|ctx| ctx.no_data) else {
+        return Ok(());
+    };
+    let needs_data = match call {
+        "backup" | "backup/confirm-copy" | "console/enable" => true,
+        // Without a sign of an earlier store, this is how a cluster with `--require-membership` begins.
+        "create" => no_data != NoData::AwaitsCluster,
+        _ => false,
+    };
+    if needs_data {
+        return Err(request_error_with_hint(no_data.message()));
+    }
+    Ok(())
 }
 
 /// Describes the host's present role and state.

@@ -134,7 +134,7 @@ fn require_member_with_auth(running: &RunningServer) -> Result<(&cfgstore_host::
     let error = if !has_tokens {
         ConsoleError::TokensDisabled
     } else if ctx.config.peer_urls.is_empty() {
-        ConsoleError::AuthDisabledOnSingleHost { ctx }
+        ConsoleError::AuthDisabledOnSingleHost
     } else {
         ConsoleError::AuthDisabledInCluster
     };

@@ -13,6 +13,7 @@ mod console;
 mod join;
 mod known_clusters;
 mod leave;
+mod lost_store;
 mod running;
 mod settings;
 mod superseded;
@@ -107,7 +108,7 @@ async fn run(flags: Flags) -> ServeResult<()> {
             never = readiness::notify_after_slow_start(&mut bound) => match never {},
             Termination { name, .. } = signals.next() => return Err(format!("interrupted by {name} during startup").into()),
         };
-        running.write_marker_files();
+        running.write_marker_file();
         let _hooks = Hooks::start(hooks, running.socket(), running.data_dir(), running.registry())?;
         let backups = host.create_backups(&running);
         readiness::notify_started();
@@ -218,6 +219,7 @@ impl Host {
         if !self.flags.has_endpoints() {
             self.finish_switch()?;
             data_dir::remove_wal_marker(&self.data_dir);
+            lost_store::retire_only_member_without_log(self)?;
             if self.node()?.is_none() {
                 // A *seed* is a file with a copy of the cluster's data, which an agent serves until it has joined.
                 let serves_seed = automatic::join_at_start(self).await?;

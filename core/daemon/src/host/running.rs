@@ -65,17 +65,11 @@ impl RunningServer {
         self.context().is_some_and(|ctx| ctx.config.peer_urls.is_empty())
     }
 
-    /// Creates or removes two empty files in the data directory, which clients check without calling the server:
-    ///
-    /// - `NETWORKED` exists unless the store is private to this host.
-    /// - `AWAITS_CLUSTER` exists if the server has `--require-membership`, but is in no cluster.
-    pub fn write_marker_files(&self) {
+    /// Creates the empty file `NETWORKED` in the data directory, or removes it if the store is private to this host.
+    /// Clients check it without calling the server.
+    pub fn write_marker_file(&self) {
         let is_private = matches!(self, RunningServer::Member(server) if server.urls().is_empty());
         data_dir::set_marker_file(&self.data_dir().join(data_dir::NETWORKED), !is_private);
-        let awaits_cluster = self
-            .context()
-            .is_some_and(|ctx| ctx.membership_finding().is_some());
-        data_dir::set_marker_file(&self.data_dir().join(data_dir::AWAITS_CLUSTER), awaits_cluster);
     }
 
     /// Returns the member's id in Raft, or 0 for an agent.

@@ -114,6 +114,8 @@ impl Host {
         // A host that has joined is an agent unless it has a member's address. Any other host is one if it has
         // `--endpoints`. `None` means that the server is a member.
         let agent_config = match node {
+            // A host that knows no member still answers `cfgctl join`, which gives it their addresses.
+            Some(node) if node.address.is_none() && node.members.is_empty() => return self.seed_settings(),
             Some(node) if node.address.is_none() => {
                 let members = AgentConfig::parse_members(&node.urls())?;
                 let mut config = flags.complete_agent(
@@ -136,6 +138,7 @@ impl Host {
 
         let mut config = flags.member_config()?;
         config.supervisor = supervisor;
+        config.backup_dir = crate::backups::configured_dir(&flags.backups);
         if let Some(node) = node
             && let Some(address) = &node.address
         {

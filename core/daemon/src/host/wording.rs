@@ -9,7 +9,6 @@ use std::net::{IpAddr, SocketAddr};
 use cfgstore_client::join_token::VARIABLE as TOKEN_VARIABLE;
 use cfgstore_client::{Error, ErrorKind, Message, cause};
 use cfgstore_join::{Node, Token, enroll};
-use cfgstore_server::Context;
 
 use crate::rejection::Rejected;
 
@@ -260,6 +259,8 @@ pub(super) enum CommandError<'a> {
     RestoreInManualCluster,
     CreateInManualCluster,
     StoreHasAlarm,
+    /// A fresh start was asked of a store that serves data.
+    StoreHasData,
     /// The clients of the listener at `url` cannot log in, and would need the role or user that `flag` gives them.
     WouldLockOutClients {
         url: &'a str,
@@ -293,6 +294,10 @@ impl From<CommandError<'_>> for Error {
             CommandError::StoreHasAlarm => {
                 request_error("the store accepts no writes; see `cfgctl alarm list`")
             }
+            CommandError::StoreHasData => request_error_with_hint(
+                cause!("this store has data and serves it, so nothing was changed")
+                    .hint("`cfgctl start-fresh` is only for a store that serves no data"),
+            ),
             CommandError::WouldLockOutClients { url, flag } => request_error(format!(
                 "a cluster requires authentication, which would lock out the clients of {url}; start cfgstored with {flag} first"
             )),
@@ -301,7 +306,7 @@ impl From<CommandError<'_>> for Error {
 }
 
 /// Why the console of `cfgctl ui enable` is not served.
-pub(super) enum ConsoleError<'a> {
+pub(super) enum ConsoleError {
     /// The URL has a path, or the port to listen on is 0.
     UnusableUrl,
     PlainTextPasswords {
@@ -314,36 +319,42 @@ pub(super) enum ConsoleError<'a> {
     NotMember,
     /// `--auth-token` is empty, so a login could return no token.
     TokensDisabled,
-    AuthDisabledOnSingleHost {
-        ctx: &'a Context,
-    },
+    AuthDisabledOnSingleHost,
     AuthDisabledInCluster,
     /// The flags of single sign-on are set, but no console is enabled.
     SsoWithoutConsole,
 }
 
-impl From<ConsoleError<'_>> for Message {
-    fn from(error: ConsoleError<'_>) -> Message {
+impl From<ConsoleError> for Message {
+    fn from(error: ConsoleError) -> Message {
         let no_login = |hint: &str| cause!("nobody can log in, because authentication is off").hint(hint);
         match error {
             ConsoleError::UnusableUrl => cause!("the console needs a fixed port, and a URL without a path")
                 .hint("give it a host name or a port of its own"),
-            ConsoleError::PlainTextPasswords { listen } => cause!("{listen} would receive passwords in plain text")
-                .hint("use 127.0.0.1, or add --allow-plain-text if that network is private"),
+            ConsoleError::PlainTextPasswords { listen } => {
+                cause!("{listen} would receive passwords in plain text")
+                    .hint("use 127.0.0.1, or add --allow-plain-text if that network is private")
+            }
             ConsoleError::Bind { address, error } => {
                 let hint = match error.kind() {
-                    io::ErrorKind::PermissionDenied => "use a port above 1023 in the URL, such as :2390, or use --behind-proxy",
-                    io::ErrorKind::AddrInUse => "stop the program that has the port, or give `cfgctl ui enable` another one",
+                    io::ErrorKind::PermissionDenied => {
+                        "use a port above 1023 in the URL, such as :2390, or use --behind-proxy"
+                    }
+                    io::ErrorKind::AddrInUse => {
+                        "stop the program that has the port, or give `cfgctl ui enable` another one"
+                    }
                     _ => "give `cfgctl ui enable` an address of this host with --listen",
                 };
                 cause!("cannot listen on {address}: {error}").hint(hint)
             }
-            ConsoleError::NotMember => cause!("an application host cannot serve the console").hint("enable it on a member"),
+            ConsoleError::NotMember => {
+                cause!("an application host cannot serve the console").hint("enable it on a member")
+            }
             ConsoleError::TokensDisabled => no_login("remove the empty --auth-token"),
             // Unlike `auth enable`, this command does not lock out a single host's programs.
-            ConsoleError::AuthDisabledOnSingleHost { ctx } => no_login(ctx.unless_data_is_lost(
+            ConsoleError::AuthDisabledOnSingleHost => no_login(
                 "run `sudo cfgctl cluster create --address 127.0.0.1`, with this host's own address if others will join",
-            )),
+            ),
             ConsoleError::AuthDisabledInCluster => no_login("run `sudo cfgctl auth init`"),
             ConsoleError::SsoWithoutConsole => cause!("single sign-on is set up, but the console is off"),
         }

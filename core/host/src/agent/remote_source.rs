@@ -44,7 +44,7 @@ use super::monitor::Upstream;
 use super::reporter::{Reporter, Reporting};
 use super::rights::{self, Standing};
 use super::stored_copy::StoredCopies;
-use crate::host::mirror::{MirrorThread, Source};
+use crate::host::mirror::{MirrorThread, Opening, Source};
 use crate::host::mirror_writer::{MirrorProgress, MirrorWriter};
 use crate::host::mirrors::{Mirrors, Rights};
 use crate::host::report::HostIdentity;
@@ -191,7 +191,7 @@ pub(super) async fn start(
     };
     let runtime = Arc::new(OnceLock::new());
     let started = runtime.clone();
-    let thread = MirrorThread::start(host, false, move |mirrors| {
+    let thread = MirrorThread::start(host, Opening::AtStart, move |mirrors| {
         started.get_or_init(Handle::current);
         new_source(mirrors)
     })

@@ -299,6 +299,16 @@ impl Mirror {
     }
 }
 
+/// When the mirror is opened.
+pub enum Opening {
+    /// The thread's start waits for it.
+    AtStart,
+    /// At the first call of [`Mirror::ensure_open`].
+    OnDemand,
+    /// Each such call fails with this reason. The mirrors and the saved copies of an earlier server stay as they are.
+    Never(String),
+}
+
 /// The running thread.
 pub struct MirrorThread {
     mirror: Mirror,
@@ -308,13 +318,12 @@ pub struct MirrorThread {
 }
 
 impl MirrorThread {
-    /// Starts the thread, which opens the mirror and then calls `new_source`. Waits for both steps, unless
-    /// `on_demand` defers them until the first call of [`Mirror::ensure_open`].
+    /// Starts the thread, which opens the mirror and then calls `new_source`. `opening` says when.
     ///
     /// A lack of space for the mirror is not an error here, because publishing is retried.
     pub async fn start<S: Source>(
         host: Arc<SharedHost>,
-        on_demand: bool,
+        opening: Opening,
         new_source: impl FnOnce(&mut Mirrors) -> S + Send + 'static,
     ) -> Result<MirrorThread, StartError> {
         let failed = |source| StartError::Thread {
@@ -338,16 +347,8 @@ impl MirrorThread {
             let open = || Mirrors::open(&opened);
             let mut inbox = Inbox { requests, stopped };
             runtime.block_on(async {
-                if on_demand {
-                    let _ = started.send(Ok(()));
-                    if let Some((mirrors, request)) = inbox.open_on_request(open).await {
-                        run(inbox, mirrors, lending, new_source, |mirrors| {
-                            respond(request, mirrors)
-                        })
-                        .await;
-                    }
-                } else {
-                    match open() {
+                match opening {
+                    Opening::AtStart => match open() {
                         Ok(mirrors) => {
                             run(inbox, mirrors, lending, new_source, |_| {
                                 drop(started.send(Ok(())))
@@ -355,6 +356,21 @@ impl MirrorThread {
                             .await
                         }
                         Err(error) => drop(started.send(Err(error.into()))),
+                    },
+                    Opening::OnDemand => {
+                        let _ = started.send(Ok(()));
+                        if let Some((mirrors, request)) = inbox.open_on_request(open).await {
+                            run(inbox, mirrors, lending, new_source, |mirrors| {
+                                respond(request, mirrors)
+                            })
+                            .await;
+                        }
+                    }
+                    Opening::Never(reason) => {
+                        let _ = started.send(Ok(()));
+                        while let Some(request) = inbox.next_request().await {
+                            let _ = request.send(Err(reason.clone()));
+                        }
                     }
                 }
             });
@@ -471,17 +487,22 @@ enum Wakeup<E> {
 }
 
 impl Inbox {
+    /// Waits for a request to open the mirror. Returns `None` at shutdown.
+    async fn next_request(&mut self) -> Option<OpenRequest> {
+        tokio::select! {
+            biased;
+            _ = &mut self.stopped => None,
+            request = self.requests.recv() => request,
+        }
+    }
+
     /// Tries to open the mirror for each request until that succeeds. Returns `None` at shutdown.
     async fn open_on_request(
         &mut self,
         open: impl Fn() -> Result<Mirrors, PublishError>,
     ) -> Option<(Mirrors, OpenRequest)> {
         loop {
-            let request = tokio::select! {
-                biased;
-                _ = &mut self.stopped => return None,
-                request = self.requests.recv() => request?,
-            };
+            let request = self.next_request().await?;
             match open() {
                 Ok(mirrors) => return Some((mirrors, request)),
                 Err(error) => {

@@ -13,7 +13,7 @@ mod switch;
 
 use std::fs::{self, File};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 pub use switch::{
     Error, ReplaceScope, StagingPurpose, commit_staged, complete_switch, create_staging_dir,
@@ -41,16 +41,19 @@ files! {
     Store REPAIR "repair-" "Restricts the vote of a member whose log was damaged.";
     Store HOSTS "hosts" "The hosts that have reported to the members.";
     Store MASTER_KEYS "master-keys" "The keys that protect the secrets of environments.";
+    Store SAVED_MASTER_KEYS "recovery-key-saved" "Has an empty file for each file of master keys that a saved recovery key covers.";
+    Store COPIED_BACKUP "copied-backup" "The newest revision that a backup on another machine has.";
     Store UNRECORDED_REVEALS "unrecorded-reveals" "Marks a member that still has to report a gap in the record of reveals.";
     Store CLUSTER "cluster" "The role, key and certificates of a host that has joined.";
     Store LAST_COPY "last.snap" "The last copy of the mirror.";
     Store LAST_KEYS "last.keys" "The data keys that an agent was granted.";
     Store LAST_MEMBERS "last.members" "The members that the cluster last listed to an agent.";
     Store LAST_RIGHTS "last.rights" "The permissions that apply to an agent's last copy and to a seed.";
-    Store LEFT "left" "Marks a host that has left its cluster.";
+    Store LEFT "left" "Marks a host that has left its cluster, until its new store exists.";
+    Store FRESH_START "fresh-start" "Marks a host after `cfgctl start-fresh`, until its new store exists.";
     Store LOST_BACKUP_HOOK "lost-backup-hook" "Marks a store that was restored from a member with `--on-backup`.";
-    Store STARTED_EMPTY "started-empty" "Marks a store beside which there are backups of an earlier one.";
-    Store AWAITS_CLUSTER "awaits-cluster" "Marks a server with `--require-membership` that belongs to no cluster.";
+    Store STARTED_EMPTY "started-empty" "Marks a store that serves no data, because it was created in place of an earlier one.";
+    Store AWAITS_CLUSTER "awaits-cluster" "Marks a store that serves no data, because it was created with `--require-membership`.";
     Host SOCKET "cfgstore.sock" "The socket for local programs.";
     Host LOCK "lock" "Locked by the running server.";
     Host AUTOSTART_LOCK "autostart.lock" "Locked by a client that starts the server.";
@@ -122,6 +125,26 @@ pub fn read_host_role(data_dir: &Path) -> HostRole {
         // The test for the file fails if this user may not enter the folder. The folder alone counts then.
         has_joined: cluster.is_dir() && cluster.join(NODE).try_exists().unwrap_or(true),
     }
+}
+
+/// Returns whether the directory has a write-ahead log. Without one, a member that starts there begins empty.
+pub fn has_log(data_dir: &Path) -> bool {
+    let mut files = data_dir.join(WAL).read_dir().into_iter().flatten().flatten();
+    files.any(|file| {
+        file.path()
+            .extension()
+            .is_some_and(|extension| extension == "wal")
+    })
+}
+
+/// Returns the default directory for the backups of a data directory.
+pub fn default_backup_dir(data_dir: &Path) -> PathBuf {
+    let data_dir = std::path::absolute(data_dir).unwrap_or_default();
+    let name = data_dir.file_name().unwrap_or_default().display();
+    if data_dir == Path::new("/var/lib/cfgstore") {
+        return "/var/backups/cfgstore".into();
+    }
+    data_dir.with_file_name(format!("{name}-backups"))
 }
 
 /// Removes the empty file at [`WAL`] that releases before 0.7.0 left on an application host. A store needs a folder there.

@@ -69,6 +69,8 @@ pub struct Config {
     pub force_new_cluster: bool,
     /// Refuse the data directory of a cluster's member. A server that a client has started sets this.
     pub refuse_cluster: bool,
+    /// Where a new store looks for the backups of an earlier one, if that is not the default directory.
+    pub backup_dir: Option<PathBuf>,
     /// Refuse changes of the membership that would put the majority at risk. Default true.
     pub strict_reconfig_check: bool,
     /// Maximum number of learners. Default 1.
@@ -130,6 +132,7 @@ impl Config {
             bootstrap: Bootstrap::Alone,
             force_new_cluster: false,
             refuse_cluster: false,
+            backup_dir: None,
             strict_reconfig_check: true,
             max_learners: 1,
             auth: AuthSettings::default(),

@@ -7,8 +7,8 @@ use std::time::Instant;
 
 use cfgstore_host::host::applied_rights::{AppliedRights, KeyChangeDetector, MAX_KEY_WAIT};
 use cfgstore_host::host::member_changes::publish;
-use cfgstore_host::host::mirror::{MirrorThread, Source};
-use cfgstore_host::host::mirror_writer::MirrorWriter;
+use cfgstore_host::host::mirror::{MirrorThread, Opening, Source};
+use cfgstore_host::host::mirror_writer::{MirrorWriter, remove_mirrors};
 use cfgstore_host::host::mirrors::{Mirrors, Rights};
 use cfgstore_host::host::role_keys::{keys_of_narrowed, keys_of_role};
 use cfgstore_host::host::rules::Rules;
@@ -16,7 +16,7 @@ use cfgstore_host::host::saved::{RightsSource, last_restore};
 use cfgstore_host::host::shared::SharedHost;
 use cfgstore_host::host::sync::Watcher;
 use cfgstore_join::Node;
-use cfgstore_mirror::KeyRanges;
+use cfgstore_mirror::{KeyRanges, Reader};
 use cfgstore_proto::cfgstore::v1::HostKeys;
 use cfgstore_replica::Member;
 use cfgstore_server_base::start_error::StartError;
@@ -28,23 +28,32 @@ use tokio::sync::watch;
 
 use super::shortcut::InlinePublisher;
 use crate::config::{Config, MirrorUse};
+use crate::no_data::NoData;
 use crate::secrets::Secrets;
 use crate::secrets::grants::{group_may_read, main_mirror_gets_data_keys};
 
 /// Starts the mirror thread of a member. Returns after the first publish, unless the mirror is kept on
-/// demand.
+/// demand, or the store serves no data.
 pub(crate) async fn start(
     member: Member,
     secrets: Arc<Secrets>,
     config: &Config,
     rules: &Rules,
+    no_data: Option<NoData>,
 ) -> Result<MirrorThread, StartError> {
-    let paths = config.paths();
     // A mirror left by an earlier process has readers, which may be unable to request it again.
     let on_demand = config.mirror_use == MirrorUse::OnDemand
         && config.mirror_dir.is_none()
         && rules.with_sites().is_empty()
-        && paths.mirror_link().symlink_metadata().is_err();
+        && config.paths().mirror_link().symlink_metadata().is_err();
+    let opening = match no_data {
+        Some(no_data) => {
+            remove_empty_mirrors(config)?;
+            Opening::Never(no_data.message().to_string())
+        }
+        None if on_demand => Opening::OnDemand,
+        None => Opening::AtStart,
+    };
     let host = SharedHost::new(config, rules);
     let (rules, node) = (rules.clone(), config.node.clone());
 
@@ -58,7 +67,7 @@ pub(crate) async fn start(
         None => member.applied().into(),
     };
 
-    let thread = MirrorThread::start(host, on_demand, |mirrors| {
+    let thread = MirrorThread::start(host, opening, |mirrors| {
         MemberSource::new(member, applied, secrets, rules, node, mirrors)
     })
     .await?;
@@ -66,6 +75,18 @@ pub(crate) async fn start(
         tokio::spawn(shortcut.run(thread.lender().clone()));
     }
     Ok(thread)
+}
+
+/// Removes the mirrors that an earlier server has left, if they show an empty store. Those of a store with data stay
+/// readable, as in any outage.
+fn remove_empty_mirrors(config: &Config) -> Result<(), StartError> {
+    let paths = config.paths();
+    let main = config.mirror_dir.clone().unwrap_or_else(|| paths.mirror_link());
+    let shown = Reader::open(&main).and_then(|mut reader| reader.snapshot());
+    if shown.is_ok_and(|snapshot| snapshot.revision() <= 1) {
+        remove_mirrors(&paths, config.mirror_dir.as_deref())?;
+    }
+    Ok(())
 }
 
 struct MemberSource {

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use cfgstore_client::LockRefusal;
+use cfgstore_client::{ErrorCode, LockRefusal};
 use cfgstore_common::IgnorePoison;
 use cfgstore_host::grpc::{Call, Reply, Request, Streaming};
 use cfgstore_host::host::hold::{self, Abandoned, Claim, HoldEnd, HoldResponses, HoldStream, Holder};
@@ -53,6 +53,14 @@ impl AgentService {
         let data_dir = &self.ctx.config.data_dir;
         if access == LocalAccess::Refused {
             return Ok(Response::new(self.mirror.status(data_dir, &access)));
+        }
+        if let Some(no_data) = self.ctx.no_data {
+            return Ok(Response::new(pb::StatusResponse {
+                last_error: no_data.message().to_string(),
+                last_error_code: ErrorCode::NoData.name().to_owned(),
+                member_id: self.ctx.member_id,
+                ..self.mirror.status(data_dir, &access)
+            }));
         }
         // A local process that requests the status is about to read the mirror.
         let opened = if self.local {

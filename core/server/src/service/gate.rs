@@ -139,6 +139,11 @@ impl Backend for Gate {
             if ctx.check_open(closed_reason).is_err() {
                 Box::pin(closed::check_open_after_catch_up(ctx, closed_reason)).await?;
             }
+            if let Some(no_data) = ctx.no_data
+                && !rpc.without_data
+            {
+                return Err(no_data.refusal(peer.local.is_some()));
+            }
             if !rpc.on_learners && ctx.is_passive_learner() {
                 return Err(errors::not_for_learners());
             }

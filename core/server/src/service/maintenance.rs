@@ -20,6 +20,7 @@ use crate::admission::Guard;
 use crate::auth;
 use crate::config::ETCD_CLUSTER_VERSION;
 use crate::context::{Context, Done};
+use crate::no_data::NoData;
 use crate::tasks::compaction_hashes::CompactionHash;
 use crate::tasks::hash_kv::{KvHash, hash_kv, hash_of_compaction};
 
@@ -121,6 +122,7 @@ impl Maintenance {
             downgrade_info: Some(pb::DowngradeInfo::default()),
         });
         let mut warnings = Vec::from_iter(self.0.transport_warnings.iter().cloned().map(Warning::from));
+        warnings.extend(self.0.no_data.map(NoData::warning));
         warnings.extend(self.0.config.users_warning(state.auth().is_enabled()));
         // Only an administrator may learn the names of other users.
         let access = state.auth().access(&request.call.caller);

@@ -247,7 +247,10 @@ impl SetupPlan {
             steps.push(NextStep::RepeatAfterDeployment);
         }
         if has_secrets {
-            steps.extend([NextStep::SaveRecoveryKey, NextStep::SaveBackup]);
+            steps.push(NextStep::SaveRecoveryKey);
+        }
+        if has_secrets || !site.files.is_empty() {
+            steps.push(NextStep::SaveBackup);
         }
 
         if !site.files.is_empty() {

@@ -221,7 +221,7 @@ impl Display for NextStep {
                 "Unless you have done so, run `sudo cfgctl env recovery-key recovery.key`, and move that file to your password manager.",
             ),
             NextStep::SaveBackup => out.write_str(
-                "That key restores nothing without a backup. Copy the file that `sudo cfgctl backup create` names to another machine, or let a command do so, as in docs/operate/backup.md.",
+                "Only a backup brings the variables back. Copy the file that `sudo cfgctl backup create` names to another machine, and run `sudo cfgctl backup confirm-copy FILE`, or let a command do so, as in docs/operate/backup.md.",
             ),
             NextStep::Clean { directory, is_codeigniter } => {
                 write!(out, "Remove the imported lines with `sudo cfgctl env clean {}`.", shell_word(directory))?;

@@ -97,6 +97,11 @@ pub async fn examine_server(program: &StoreProgram, options: &Options, report: &
     let status = fetch_agent_status(&socket, options, report).await;
     let log_hint = |paths: &HostPaths| service::log_hint(server.as_ref(), paths);
     match &status {
+        // Neither the mirror nor the store can be examined.
+        Ok(Some(agent)) if agent.last_error_code == Some(cfgstore_client::ErrorCode::NoData) => {
+            report.add(Topic::Store.problem("no_data", &agent.last_error, "see docs/operate/backup.md"));
+            return false;
+        }
         // A pid of 0 marks a refusal: the server tells a process without access only the reason. A program with a login
         // may still be admitted.
         Ok(Some(agent)) if agent.pid == 0 => {

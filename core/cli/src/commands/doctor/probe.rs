@@ -14,16 +14,17 @@ use rustix::io::Errno;
 
 use super::report::{ProgramStore, Report};
 use super::wording::probe::ProbeFinding;
-use super::{cluster, environment, files, flags, hidden_fields, host_server, plain_history, prefix_rules};
+use super::{
+    cluster, copies, environment, files, flags, hidden_fields, host_server, plain_history, prefix_rules,
+};
 use crate::arguments::Connection;
 use crate::clients::apply_host_settings;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::steps::recoverable::{ONLY_LOCAL_BACKUPS, has_only_local_backups, how_to_copy_backups};
 use crate::time::seconds;
 use cfgstore_site::host_server::HostServer;
 use cfgstore_site::php::{HIDDEN_PASSWORD, StoreProgram};
-use cfgstore_vocabulary::{Topic, codes};
+use cfgstore_vocabulary::Topic;
 
 /// Runs as the probe: reads a request from standard input, and prints the report on its program.
 ///
@@ -130,6 +131,7 @@ pub async fn examine_program(
     {
         flags::examine_flags(&client, &mut report).await;
         prefix_rules::examine_rules(&client, &mut report).await;
+        copies::examine_copies(&client, &mut report).await;
     }
     environment::examine_variables(&program, has_answered.then_some(options), &mut report).await;
     report.stores.push(ProgramStore {
@@ -186,16 +188,6 @@ async fn examine_access(
     }
     if is_running && program.is_cfgctl() {
         report.local_server = HostServer::discover(options).await;
-        if cluster_id.is_some()
-            && let Ok(client) = cfgstore_client::Client::new(options.clone())
-            && has_only_local_backups(&client).await
-        {
-            report.add(Topic::Cluster.unexamined(
-                codes::LOCAL_BACKUPS,
-                ONLY_LOCAL_BACKUPS,
-                &how_to_copy_backups(),
-            ));
-        }
     }
     if is_running {
         files::examine_sealed_values(program, keyring, options, report).await;

@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 use cfgstore_client::container;
-use cfgstore_client::{AgentStatus, Error, ErrorKind};
+use cfgstore_client::{AgentStatus, Error, ErrorCode, ErrorKind};
 use cfgstore_link_values::disk::source::{
     Candidate, Freshness, MirrorFacts, MirrorState, ValueSource, choose_source,
 };
@@ -61,6 +61,19 @@ pub fn wait_for_variables(
             status.is_some() && serving_since.is_some_and(|since| since.elapsed() >= AGENT_SETTLE_TIME);
         let is_settled = has_timed_out || has_served_long;
         let is_exported_copy_due = has_timed_out || started_at.elapsed() >= OUTAGE_COPY_DELAY;
+
+        // The wait gives an operator the time to restore the store with `docker exec`.
+        if let Some(status) = &status
+            && status.last_error_code == Some(ErrorCode::NoData)
+        {
+            if has_timed_out {
+                return Err(Failure::unreachable(status.last_error.clone()));
+            }
+            if !std::mem::replace(&mut has_explained_wait, true) {
+                stderr::say(&format!("waiting: {}", status.last_error));
+            }
+            continue;
+        }
 
         let read = match status {
             Some(status) => read_mirror(status, reader)?,

@@ -13,9 +13,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::print::env::clean::{print_plan, print_unchecked_readers};
 use crate::print::warnings;
-use crate::steps::recoverable::{
-    self, ONLY_LOCAL_BACKUPS, Recoverable, has_only_local_backups, how_to_copy_backups,
-};
+use crate::steps::recoverable;
 use crate::time::seconds;
 use crate::{clients, question};
 
@@ -26,9 +24,6 @@ pub async fn run(connection: &Connection, arguments: &Clean, output: &mut Output
 
     print_plan(&cleaning, output)?;
     warnings(&cleaning.find_leftover_secrets());
-    if has_only_local_backups(&client).await {
-        output.warn(&format!("note: {ONLY_LOCAL_BACKUPS}; {}", how_to_copy_backups()));
-    }
 
     // `has_nothing_to_remove` means that nothing can be removed. Variables may still remain in files that containers
     // use, because those files are never changed.
@@ -68,7 +63,7 @@ pub async fn run(connection: &Connection, arguments: &Clean, output: &mut Output
     )
 }
 
-/// Fails if a program still reads the dotenv files, or if no backup of the store could bring their secrets back.
+/// Fails if a program still reads the dotenv files, or if their values would be lost with the store's machine.
 async fn refuse_if_files_are_needed(
     connection: &Connection,
     client: &Client,
@@ -80,10 +75,8 @@ async fn refuse_if_files_are_needed(
     warnings(&dependants.warnings);
 
     let mut obstacles = Vec::from_iter(dependants.obstacles.iter().map(ToString::to_string));
-    match recoverable::check_recoverable(connection, &site.environment).await? {
-        Recoverable::Yes => {}
-        Recoverable::No(message) => obstacles.push(message.to_string()),
-        Recoverable::OnMemberOnly(advice) => warnings(&[advice]),
+    if let Some(problem) = recoverable::find_problem(client, &site.environment).await? {
+        obstacles.push(problem.message(&site.environment).to_string());
     }
     if obstacles.is_empty() {
         return Ok(());

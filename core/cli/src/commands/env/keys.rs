@@ -21,7 +21,6 @@ use super::{access, reveals};
 use crate::arguments::env::SecretsCommand;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::steps::recoverable::{ONLY_LOCAL_BACKUPS, has_only_local_backups, how_to_copy_backups};
 
 pub async fn run(client: &Client, command: SecretsCommand, output: &mut Output) -> Result<(), Failure> {
     match command {
@@ -87,11 +86,7 @@ async fn save_recovery_key(client: &Client, file: &Path, output: &mut Output) ->
     send_recovery_key(client, file).await?;
 
     let text = KeyMessage::RecoveryKeySaved { file }.to_string();
-    output.print(text, json!({ "file": file.to_string_lossy() }))?;
-    if has_only_local_backups(client).await {
-        output.warn(&format!("note: {ONLY_LOCAL_BACKUPS}; {}", how_to_copy_backups()));
-    }
-    Ok(())
+    output.print(text, json!({ "file": file.to_string_lossy() }))
 }
 
 /// Gives the members the recovery key in `file`, and returns the environments that are still locked.

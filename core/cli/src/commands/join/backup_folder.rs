@@ -1,6 +1,6 @@
 //! Gives a new member the folder for its backups.
 
-use std::os::unix::fs::{MetadataExt, lchown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::Path;
 use std::{fs, io};
 
@@ -32,6 +32,7 @@ fn create_and_chown(data_dir: &Path, folder: &Path) -> io::Result<()> {
     // Only an empty folder of root's changes its owner: a new one, or the one that `make install` has created.
     let found = folder.symlink_metadata()?;
     if found.is_dir() && found.uid() == 0 && fs::read_dir(folder)?.next().is_none() {
+        fs::set_permissions(folder, fs::Permissions::from_mode(0o700))?;
         lchown(folder, Some(store.uid()), Some(store.gid()))?;
     }
     Ok(())

@@ -27,7 +27,10 @@ const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requ
 
 /// Returns whether this member accepts sessions.
 pub(crate) fn is_serving(ctx: &Context) -> bool {
-    ctx.member.is_current() && ctx.member.state().tree().is_some() && check_prefix(ctx).is_ok()
+    ctx.no_data.is_none()
+        && ctx.member.is_current()
+        && ctx.member.state().tree().is_some()
+        && check_prefix(ctx).is_ok()
 }
 
 /// Returns the response to the first bytes of a connection, or `None` if they are not a word.

@@ -15,6 +15,7 @@ pub(super) mod exported;
 pub(super) mod import;
 mod other_keys;
 mod plan;
+mod recovery;
 mod reveal;
 mod wording;
 
@@ -39,6 +40,7 @@ use crate::auth;
 use crate::context::variables::{allowed_reserved_names, reveal_denied_error, variable_error};
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use plan::VariablesPlan;
+use recovery::Safeguards;
 
 /// The values of the argument `is_read` of [`bounded`], which limits the size of a response. When memory is short, a
 /// large response to a read may be refused, but never that to a write.
@@ -139,12 +141,17 @@ impl Environments {
         if auth::has_anonymous_role(&state, &caller) {
             return Err(errors::denied_to_anonymous());
         }
-        let secrets = self.ctx.secrets.clone();
+        let ctx = self.ctx.clone();
+        let with_recovery = request.get_ref().with_recovery;
         let list = move || {
+            let safeguards = with_recovery.then(|| Safeguards::of(&ctx, &state));
             let describe = |environment: &Name| pb::Environment {
                 name: environment.to_string(),
                 allowed: allowed_reserved_names(&state, environment),
-                may_reveal: secrets.may_reveal(&state, &caller, environment),
+                may_reveal: ctx.secrets.may_reveal(&state, &caller, environment),
+                recovery: safeguards
+                    .as_ref()
+                    .map(|safeguards| safeguards.judge(&state, environment)),
             };
             let environments = visible_environments(&state, &caller)?
                 .into_iter()

@@ -134,8 +134,6 @@ impl Join {
     fn node(&self) -> Result<&Node, Status> {
         self.ctx.config.node.as_ref().ok_or_else(|| {
             let advice = "`cfgctl cluster create` turns a single host into a cluster that has them";
-            // A host that has lost its data gets other advice.
-            let advice = self.ctx.unless_data_is_lost(advice);
             Status::failed_precondition(format!("this store has no join tokens; {advice}"))
         })
     }

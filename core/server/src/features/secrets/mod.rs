@@ -11,6 +11,7 @@ mod keys;
 mod master;
 mod readers;
 pub(crate) mod rotation;
+mod saved_marks;
 mod wording;
 
 use std::sync::Arc;
@@ -56,6 +57,7 @@ pub(super) fn start(
     tasks: &mut Tasks,
 ) -> SecretsService {
     tasks.spawn(signal_key_changes(ctx.clone()));
+    tasks.spawn(saved_marks::keep_marking(ctx.clone()));
     if ctx.config.node.is_some() {
         tasks.spawn(keys::keep_fetching_master_keys(ctx.clone()));
     }

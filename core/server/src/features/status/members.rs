@@ -48,9 +48,7 @@ pub(super) fn add_member_statuses(
     status.ca_expires = ca_expiries.filter(|expiry| *expiry > 0).min().unwrap_or(0);
 
     let majority = Majority::of(ctx, &members, status.has_tokens);
-    let majority_finding = majority
-        .fault
-        .map(|fault| fault.into_finding(ctx, status.has_tokens));
+    let majority_finding = majority.fault.map(|fault| fault.into_finding(status.has_tokens));
     let cluster = ClusterView::of(ctx, processes, &members, majority.leader, majority.size);
     let mut findings = Vec::new();
     if !cluster.has_repairable_cause() {

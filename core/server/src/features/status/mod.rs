@@ -216,7 +216,7 @@ impl StatusService {
             findings.push(Topic::Secrets.warning("unfinished_rotation", message, "see docs/env/secrets.md"));
         }
 
-        // If a restore has replaced this cluster, or the server still waits to join one, show only that finding. The
+        // If a restore has replaced this cluster, or the store still waits for one or for its data, show only that finding. The
         // others would advise repairs of a store that is about to be given up.
         if let Some(finding) = ctx.superseded_finding().or_else(|| ctx.membership_finding()) {
             findings = vec![finding];

@@ -7,7 +7,6 @@ use cfgstore_replica::MemberInfo;
 use cfgstore_vocabulary::remedies::UNSTALL;
 use cfgstore_vocabulary::{Finding, Topic};
 
-use crate::context::Context;
 use crate::features::join::records::Identity;
 
 const START_REMEDY: &str = "start its cfgstored, or check the network";
@@ -24,7 +23,7 @@ pub enum MajorityFault {
 }
 
 impl MajorityFault {
-    pub fn into_finding(self, ctx: &Context, has_tokens: bool) -> Finding {
+    pub fn into_finding(self, has_tokens: bool) -> Finding {
         match self {
             MajorityFault::NoLeader { reached, total } => {
                 let message =
@@ -57,7 +56,7 @@ impl MajorityFault {
                 let join =
                     "run `cfgctl join`, or begin a cluster with `cfgctl cluster create --address ADDRESS`";
                 let message = "this host is in no cluster, and has a store of its own";
-                Topic::Member.advice("no_cluster", message, ctx.unless_data_is_lost(join))
+                Topic::Member.advice("no_cluster", message, join)
             }
         }
     }
