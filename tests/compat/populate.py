@@ -15,6 +15,7 @@ from compat import (
     kill_switches,
     locks,
     off_flags,
+    role_guard,
     saved,
     sites,
     subtrees,
@@ -434,6 +435,10 @@ def create(workspace, target):
     root = workspace.directory / "host-rights"
     root.mkdir(mode=0o700)
     pack("host-rights", root, host_rights.FILES, {"kind": "host-rights"}, host_rights.create(workspace, root))
+
+    root = workspace.directory / "role-guard"
+    root.mkdir(mode=0o700)
+    pack("role-guard", root, role_guard.FILES, {"kind": "role-guard"}, role_guard.create(workspace, root))
 
     root = workspace.directory / "subtrees"
     root.mkdir(mode=0o700)

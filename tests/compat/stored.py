@@ -19,6 +19,7 @@ from compat import (
     kill_switches,
     locks,
     off_flags,
+    role_guard,
     saved,
     sites,
     subtrees,
@@ -228,6 +229,8 @@ def open_fixture(workspace, root, about):
         return locks.read(workspace, root)
     if kind == "off-flags":
         return off_flags.read(workspace, root)
+    if kind == "role-guard":
+        return role_guard.read(workspace, root)
     if kind == "subtrees":
         return subtrees.read(workspace, root)
     if kind == "saved":

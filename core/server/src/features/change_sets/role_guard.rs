@@ -20,8 +20,10 @@ use cfgstore_store::{
 
 use super::records;
 
-const GUARD_KEY: &[u8] = b"/_cfgstore/env/roles";
-const ANNOUNCED: &[u8] = b"changing";
+pub(super) const GUARD_KEY: &[u8] = b"/_cfgstore/env/roles";
+/// The guard's two values. An encoding that means something else needs another version.
+const ANNOUNCED: &[u8] = br#"{"version":1,"is_changing":true}"#;
+const CLEARED: &[u8] = br#"{"version":1,"is_changing":false}"#;
 
 /// The next command on the way to a changed role.
 pub enum RoleStep {
@@ -45,13 +47,12 @@ pub fn is_store_unwritten(state: &State) -> bool {
 /// Plans a change that has passed its check in `state`. `role_after` is the role that results, unless it is deleted.
 pub fn plan_step(state: &State, command: AuthCommand, role_after: Option<&Role>) -> RoleStep {
     let put_guard = |value| records::put_or_delete(GUARD_KEY.into(), Some(Bytes::from_static(value)));
-    let is_announced = state
-        .get(GUARD_KEY)
-        .is_some_and(|guard| guard.value() == ANNOUNCED);
+    // A value of a later version is neither. So no change relies on it as an announcement, and each change replaces it.
+    let guard = state.get(GUARD_KEY).map_or(CLEARED, Record::value);
     let mut txn = Txn::default();
 
     if could_expose(&command, role_after) {
-        if !is_announced {
+        if guard != ANNOUNCED {
             // Unlike other writes, this kind of command also passes in a full store.
             txn.success.push(put_guard(ANNOUNCED));
             let changes = Vec::new();
@@ -69,8 +70,8 @@ pub fn plan_step(state: &State, command: AuthCommand, role_after: Option<&Role>)
     }
 
     txn.compare.push(require_unchanged_roles(state));
-    if is_announced {
-        txn.success.push(put_guard(b""));
+    if guard != CLEARED {
+        txn.success.push(put_guard(CLEARED));
     }
     let changes = vec![command];
     RoleStep::Change(Command::AuthTxn(AuthTxn { txn, changes }))

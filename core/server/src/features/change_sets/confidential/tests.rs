@@ -3,14 +3,15 @@
 use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{
-    AuthCommand, Caller, Command, Intent, Permission, PermissionKind, State, Store, prefix_range_end,
+    AuthCommand, Caller, Command, Intent, Permission, PermissionKind, Put, State, Store, Txn, TxnOp,
+    prefix_range_end,
 };
 use tonic::Status;
 
 use self::Step::{DeleteRole, Propose, Read, ReadAllKeys, Release, Revoke, Write};
 use super::{RoleStep, plan_role_change};
 use crate::features::change_sets::proposal::{ProposalChecks, plan_proposal};
-use crate::features::change_sets::role_guard::is_store_unwritten;
+use crate::features::change_sets::role_guard::{GUARD_KEY, is_store_unwritten};
 use crate::features::change_sets::view::ChangeSetView;
 use crate::features::history::edit::was_applied;
 use crate::features::releases::{fleet::Fleet, plan::ReleasePlan, steps::ReleasePlanner};
@@ -152,6 +153,25 @@ fn of_two_steps_that_together_expose_a_value_the_stalled_one_fails() {
             );
         }
     }
+}
+
+#[test]
+fn a_guard_of_a_later_version_is_no_announcement_but_is_cleared_like_one() {
+    let mut store = store_after(&[]);
+    let put = Put::new(GUARD_KEY.into(), r#"{"version":2,"is_changing":true}"#.into());
+    let txn = Txn {
+        success: vec![TxnOp::Put(put)],
+        ..Txn::default()
+    };
+    assert!(apply(&mut store, &Command::ServerTxn(txn)));
+
+    let exposing = grant(PermissionKind::Read, "/", prefix_range_end(b"/"));
+    let step = plan_role_change(&store.state(), ROLE, exposing).unwrap();
+    assert!(matches!(step, RoleStep::Announcement(_)));
+
+    let late = prepare(&mut store, Propose).unwrap();
+    take(&mut store, Read("/shop/"));
+    assert!(!apply(&mut store, &late));
 }
 
 #[test]
