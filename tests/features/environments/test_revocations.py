@@ -5,7 +5,7 @@ import json
 import pytest
 from features.environments.keys import DECRYPT, PROD, STAGING, declare, decrypt, envelope
 from harness import eventually, run
-from operations.join.joining import add_host, create, token
+from operations.join.joining import add_host, add_member, create, token
 
 ROLE = f"cfgstore:decrypt:{PROD}"
 
@@ -45,6 +45,13 @@ def test_a_kept_key_opens_no_later_value(world, member, removal):
     assert open_with_kept_key() == ""
     eventually(lambda: decrypt(stays, envelope(member)) == "later")
     assert new_key_id(member, STAGING) == of_staging
+
+
+def test_the_next_leader_rotates_the_keys_of_one_that_has_left(world, member):
+    successor, first = add_member(member, world.store()), new_key_id(member)
+    member.ctl("leave")
+    eventually(lambda: successor.leads() and new_key_id(successor) != first)
+    eventually(lambda: "removed" not in successor.ctl("get", "/_cfgstore/join/key/", "--prefix"))
 
 
 def test_only_a_lost_key_is_rotated(world, member):

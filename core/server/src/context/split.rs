@@ -44,7 +44,7 @@ pub(crate) struct ClusterSplit {
     pub copy: Option<(String, Instant)>,
 }
 
-/// Returns whether a command only deletes records, users and the secret of tokens.
+/// Returns whether a command only removes nodes: their records, their users and the secret of tokens.
 fn only_deletes(command: &AuthTxn) -> bool {
     let deletes = |change: &AuthCommand| {
         matches!(
@@ -52,7 +52,9 @@ fn only_deletes(command: &AuthTxn) -> bool {
             AuthCommand::UserDelete { .. } | AuthCommand::ResetTokenSecret
         )
     };
-    !command.txn.has_puts() && command.changes.iter().all(deletes)
+    // The record of a member is marked before it is deleted.
+    let removes_member = command.changes.contains(&AuthCommand::ResetTokenSecret);
+    (removes_member || !command.txn.has_puts()) && command.changes.iter().all(deletes)
 }
 
 impl Context {

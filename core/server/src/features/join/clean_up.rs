@@ -8,16 +8,16 @@ use std::time::Duration;
 use cfgstore_join::{Kind, now};
 use cfgstore_server_base::errors;
 use cfgstore_store::{
-    AuthCommand, AuthError, AuthTxn, Caller, CheckLimits, Command, CommandError, Compare, CompareTarget,
-    DeleteRange, Outcome, Record, State, Txn, TxnOp,
+    AuthCommand, AuthError, AuthTxn, Caller, CheckLimits, Command, CommandError, Outcome, Record, State, Txn,
 };
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::nodes::decryptable_environments;
+use super::nodes::{RecordRemoval, decryptable_environments};
 use super::records::{self, Identity, JoinRecords, JoinStage, TokenRecord};
 use super::tokens::DAY_SECS;
 use super::{Join, absent};
+use crate::features::change_sets::records::{put_or_delete, require_revision};
 use crate::features::secrets::rotation::{CausedBy, rotate_keys};
 use crate::tasks::{LeaderTask, LeaderTime, Term};
 
@@ -71,15 +71,31 @@ impl Join {
         let to_forget = self.hosts_to_forget(&records, &state, time);
         for (key, identity) in records.nodes() {
             let has_left = self.has_left(identity);
-            let is_gone = to_forget.contains(key) || has_left;
-            if is_gone && self.forget_node(&state, key, identity).await? {
+            if !has_left && !to_forget.contains(key) {
+                continue;
+            }
+            // Forgetting a container revokes nothing, because its token decides whether it may have the keys. And a
+            // rotation for each finished job would soon reach the limit on keys.
+            let removal = if has_left {
+                RecordRemoval::MarkAsRemoved
+            } else {
+                RecordRemoval::Delete
+            };
+            if self
+                .forget_node(&deletion_of_node(&state, key, identity, removal))
+                .await?
+            {
                 tracing::info!(name = identity.name, "forgetting a host that is gone");
-                // Forgetting a container revokes nothing, because its token decides whether it may have the keys. And
-                // a rotation for each finished job would soon reach the limit on keys.
-                if has_left {
-                    let environments = decryptable_environments(&state, identity);
-                    rotate_keys(&self.ctx, environments, CausedBy::Administrator).await;
-                }
+            }
+        }
+
+        // If the term ends during a rotation, the deletion of the mark fails too, and the next leader repeats both.
+        let (records, _) = self.load_records().await?;
+        for (key, identity) in &records.identities {
+            if identity.awaits_rotation() {
+                let environments = decryptable_environments(&state, identity);
+                rotate_keys(&self.ctx, environments, CausedBy::Administrator).await;
+                self.delete_mark(key).await?;
             }
         }
 
@@ -92,11 +108,10 @@ impl Join {
         .await
     }
 
-    /// Deletes a node, and returns `false` if it has changed since `state`.
-    async fn forget_node(&self, state: &State, key: &str, identity: &Identity) -> Result<bool, Status> {
+    /// Proposes a [`deletion_of_node`], and returns `false` if the node has changed since it was planned.
+    async fn forget_node(&self, deletion: &Command) -> Result<bool, Status> {
         let caller = Caller::internal();
-        let command = deletion_of_node(state, key, identity);
-        match self.ctx.try_propose(CheckLimits::NONE, &caller, &command).await? {
+        match self.ctx.try_propose(CheckLimits::NONE, &caller, deletion).await? {
             Ok(done) => Ok(matches!(done.outcome, Outcome::Txn(txn) if txn.succeeded)),
             // Somebody is removing the node at the same time.
             Err(CommandError::Auth(AuthError::UserNotFound)) => Ok(false),
@@ -119,7 +134,7 @@ impl Join {
                     && token.is_some_and(|token| token.has_valid_logins(&state))
             } else {
                 // The mark of a removed host is needed only as long as the token with which it could return.
-                identity.stage != JoinStage::Removed || token.is_some()
+                identity.stage != JoinStage::Removed || token.is_some() || identity.awaits_rotation()
             }
         });
 
@@ -130,11 +145,11 @@ impl Join {
     }
 }
 
-/// Returns the command that deletes a node's record together with its user, unless the record has changed since `state`.
+/// Returns the command that removes a node's record together with its user, unless the record has changed since `state`.
 ///
 /// A host that renews its identity changes its record. So does a member that moves or becomes a host, before it leaves
 /// the membership. And if the record is gone, the user may be that of a new node with the same name.
-fn deletion_of_node(state: &State, key: &str, identity: &Identity) -> Command {
+fn deletion_of_node(state: &State, key: &str, identity: &Identity, removal: RecordRemoval) -> Command {
     let mut changes = Vec::new();
     let name = identity.user();
     if state.auth().user(&name).is_some() {
@@ -147,9 +162,17 @@ fn deletion_of_node(state: &State, key: &str, identity: &Identity) -> Command {
 
     let key = records::record_key("key/", key);
     let revision = state.get(&key).map_or(0, Record::mod_revision);
+    let mark = Identity {
+        stage: JoinStage::Removed,
+        ..identity.clone()
+    };
+    let remainder = match removal {
+        RecordRemoval::Delete => None,
+        RecordRemoval::MarkAsRemoved => serde_json::to_vec(&mark).ok().map(Into::into),
+    };
     let txn = Txn {
-        compare: vec![Compare::equal(key.clone(), CompareTarget::Mod(revision))],
-        success: vec![TxnOp::DeleteRange(DeleteRange::single(key))],
+        compare: vec![require_revision(key.clone(), revision)],
+        success: vec![put_or_delete(key, remainder)],
         failure: Vec::new(),
     };
     Command::AuthTxn(AuthTxn { txn, changes })
@@ -165,7 +188,7 @@ fn retention_end(token: &TokenRecord) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use cfgstore_store::{Put, Store};
+    use cfgstore_store::{DeleteRange, Put, Store, TxnOp};
 
     use super::*;
 
@@ -203,7 +226,7 @@ mod tests {
             for command in [&put_record, &add_user] {
                 store.apply(0, &Caller::internal(), command).unwrap();
             }
-            let deletion = deletion_of_node(&store.state(), "abc", &identity);
+            let deletion = deletion_of_node(&store.state(), "abc", &identity, RecordRemoval::Delete);
             for command in in_between.into_iter().chain([&deletion]) {
                 store.apply(0, &Caller::internal(), command).unwrap();
             }
@@ -212,5 +235,21 @@ mod tests {
             let has_user = state.auth().user(&identity.user()).is_some();
             assert_eq!([state.get(&key).is_some(), has_user], expected);
         }
+    }
+
+    #[test]
+    fn the_removal_of_a_member_leaves_the_rotation_in_the_store() {
+        let member = Identity {
+            kind: Kind::Member,
+            ..Identity::default()
+        };
+        let mut store = Store::new();
+        let removal = deletion_of_node(&store.state(), "abc", &member, RecordRemoval::MarkAsRemoved);
+        store.apply(0, &Caller::internal(), &removal).unwrap();
+
+        let records = JoinRecords::of(&store.state());
+        assert!(records.identities["abc"].awaits_rotation() && !member.awaits_rotation());
+        assert_eq!(records.nodes().count(), 0);
+        assert!(records::find_valid_identity(&store.state(), "abc").is_err());
     }
 }

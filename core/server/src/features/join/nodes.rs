@@ -7,6 +7,7 @@
 //! A node also has a user in the store, and a member has an entry in Raft's membership.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering::SeqCst;
 
 use bytes::Bytes;
 use cfgstore_client::environment::Name;
@@ -27,9 +28,10 @@ use crate::secrets::grants::Grant;
 
 /// How the record of a deleted node is removed.
 #[derive(Clone, Copy, PartialEq)]
-enum RecordRemoval {
+pub(super) enum RecordRemoval {
     Delete,
-    /// The record stays with the stage [`JoinStage::Removed`], so that the node does not join again by itself.
+    /// The record stays with the stage [`JoinStage::Removed`], so that a host does not join again by itself, and so
+    /// that no interruption can skip the rotation of a member's data keys.
     MarkAsRemoved,
 }
 
@@ -271,7 +273,8 @@ impl Join {
             // An ephemeral host, such as a container, joins again by itself if its record is missing and its token
             // still works.
             let would_join_again = is_token_usable && identity.forget_after_secs.is_some();
-            let removal = if removed_by == RemovedBy::Administrator && would_join_again {
+            let is_member = identity.kind == Kind::Member;
+            let removal = if is_member || (removed_by == RemovedBy::Administrator && would_join_again) {
                 RecordRemoval::MarkAsRemoved
             } else {
                 RecordRemoval::Delete
@@ -287,6 +290,13 @@ impl Join {
                 rotation = Some(rotate_keys(&self.ctx, decryptable.clone(), caused_by).await);
             }
             deleted?;
+            if is_member
+                && rotation
+                    .as_ref()
+                    .is_some_and(|rotation| rotation.failed.is_empty())
+            {
+                self.delete_mark(key).await?;
+            }
         }
 
         let existing = decryptable
@@ -382,10 +392,27 @@ impl Join {
         let state = self.ctx.member.state();
         match records::find_valid_identity(&state, key) {
             Ok(identity) if self.has_left(&identity) && state.auth().user(&identity.user()).is_none() => {
-                self.delete_record(key, &identity, RecordRemoval::Delete).await
+                // The founder of a restored cluster deletes the lost members without a rotation.
+                let removal = if self.is_founding.load(SeqCst) {
+                    RecordRemoval::Delete
+                } else {
+                    RecordRemoval::MarkAsRemoved
+                };
+                self.delete_record(key, &identity, removal).await
             }
             _ => Ok(()),
         }
+    }
+
+    /// Deletes the record of a removed member, once its data keys have been rotated.
+    pub(super) async fn delete_mark(&self, key: &str) -> Result<(), Status> {
+        self.update_records(|records| {
+            if records.identities.get(key).is_some_and(Identity::awaits_rotation) {
+                records.identities.remove(key);
+            }
+            Ok(())
+        })
+        .await
     }
 
     /// Deletes the record of a node whose user is gone, or marks it as removed.

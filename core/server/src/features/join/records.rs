@@ -173,7 +173,7 @@ pub(crate) enum JoinStage {
     #[default]
     Joined,
     /// An administrator has removed it. Without this mark, an ephemeral host would think that it was forgotten, and
-    /// join again.
+    /// join again. A member has it until [its data keys are replaced](Identity::awaits_rotation).
     Removed,
 }
 
@@ -184,6 +184,11 @@ impl Identity {
             Some(user) => user.roles.iter().cloned().collect(),
             None => BTreeSet::new(),
         }
+    }
+
+    /// Returns whether this is a removed member that still knows the newest data keys. The leader replaces them.
+    pub fn awaits_rotation(&self) -> bool {
+        self.kind == Kind::Member && self.stage == JoinStage::Removed
     }
 
     /// Returns the name of the store's user as which it acts.
