@@ -278,3 +278,27 @@ fn find_sets_that_could_turn_on(forecast: &Forecast<'_>, key: &[u8]) -> Vec<i64>
         .filter(|id| !forecast.is_killed_since(key, *id))
         .collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use cfgstore_store::{Put, Store};
+
+    use super::*;
+    use crate::features::change_sets::confidential::tests::proposal;
+
+    #[test]
+    fn the_limit_on_named_change_sets_does_not_shorten_the_list_that_decides() {
+        let (flag, caller) = ("/shop/flags/checkout", Caller::internal());
+        let mut store = Store::new();
+        let turn_off = Command::Put(Put::new(flag.into(), "false".into()));
+        store.apply(0, &caller, &turn_off).unwrap();
+        for _ in 0..12 {
+            let turn_on = proposal(&store.state(), flag, "true").unwrap();
+            store.apply(0, &caller, &turn_on).unwrap();
+        }
+
+        let stopped_ids = find_sets_that_could_turn_on(&Forecast::of(&store.state()), flag.as_bytes());
+        assert_eq!(stopped_ids, Vec::from_iter((1..=12).rev()));
+        assert_eq!(wording::describe_effects(None, &stopped_ids).len(), 10);
+    }
+}

@@ -211,4 +211,4 @@ fn first_exposed_key(differences: &[pb::Difference], is_safe: impl Fn(&Bytes) ->
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -62,11 +62,11 @@ fn grant(kind: PermissionKind, key: &'static str, range_end: Bytes) -> AuthComma
     }
 }
 
-fn proposal(state: &State) -> Result<Command, Status> {
+pub fn proposal(state: &State, key: &'static str, value: &'static str) -> Result<Command, Status> {
     let mut apply = pb::ApplyRequest::default();
     apply.entries.resize(1, Default::default());
-    apply.entries[0].key = "app/key".into();
-    apply.entries[0].value = "1".into();
+    apply.entries[0].key = key.into();
+    apply.entries[0].value = value.into();
     let request = pb::ProposeChangeSetRequest {
         description: "A change".into(),
         apply: Some(apply),
@@ -90,7 +90,7 @@ fn start_of_release(state: &State) -> Result<Command, Status> {
 fn prepare(store: &mut Store, step: Step) -> Result<Command, Status> {
     let end_of = |prefix: &str| prefix_range_end(prefix.as_bytes());
     let change = match step {
-        Propose => return proposal(&store.state()),
+        Propose => return proposal(&store.state(), "app/key", "1"),
         Release => return start_of_release(&store.state()),
         Read(prefix) => grant(PermissionKind::Read, prefix, end_of(prefix)),
         Write(prefix) => grant(PermissionKind::Write, prefix, end_of(prefix)),
