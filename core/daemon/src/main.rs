@@ -94,6 +94,7 @@ fn start_logging(logging: &Logging) -> Result<(), Box<dyn Error>> {
             "cfgstored: warning: --log-level {word:?} is not debug, info, warn or error, so only a module of that name logs"
         );
     }
+    let filter = with_whole_server(filter);
     // These modules log every rejected request as an error, also during a normal stop. The caller receives the
     // error too and decides whether it matters.
     let filter = filter.with_target("openraft::raft::", LevelFilter::OFF);
@@ -128,6 +129,20 @@ fn start_logging(logging: &Logging) -> Result<(), Box<dyn Error>> {
         .with(filter)
         .init();
     Ok(())
+}
+
+/// Extends what a filter says about `cfgstore_server`, or one of its modules, to the server's other crates.
+fn with_whole_server(filter: Targets) -> Targets {
+    let mut extended = filter.clone();
+    for (target, level) in &filter {
+        let Some(module) = target.strip_prefix("cfgstore_server") else {
+            continue;
+        };
+        for name in ["cfgstore_host", "cfgstore_server_base"] {
+            extended = extended.with_target(format!("{name}{module}"), level);
+        }
+    }
+    extended
 }
 
 /// Drops openraft's message about each failed call to a member that is known to be unreachable.

@@ -1,8 +1,7 @@
 //! What a server does for its host: it publishes the mirror, and serves the sockets.
 //!
 //! An [`Agent`](agent::Agent) does so for remote members. A member, which is in `core/server`, uses the same parts
-//! through a [`MemberRole`](role::MemberRole). Every log line names a target below `cfgstore_server`, so that one filter
-//! of `--log-level` covers the whole server.
+//! through a [`MemberRole`](role::MemberRole).
 //!
 //! The modules are declared below in groups, and each imports only the groups before its own.
 //! `core/common/tests/order.rs` holds this order.

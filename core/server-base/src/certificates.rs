@@ -9,8 +9,6 @@ use cfgstore_tls::{Connector, Expiry, ServerTls};
 use crate::metrics::{Collector, Samples, catalog};
 use crate::runtime::ticks;
 
-const LOG: &str = "cfgstore_server::certificates";
-
 /// How often the files are examined for the log.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -145,7 +143,7 @@ async fn log_warnings(certificates: Weak<Certificates>) {
         let with_users = true;
         let warnings = certificates.warnings(with_users);
         for warning in warnings.iter().filter(|warning| !logged.contains(*warning)) {
-            tracing::warn!(target: LOG, "{}", warning.message);
+            tracing::warn!("{}", warning.message);
         }
         logged = warnings;
     }

@@ -13,8 +13,6 @@ use cfgstore_os::data_dir::{OLD_LOG, WAL, read_host_role};
 use crate::placed::TrackedFile;
 use crate::start_error::StartError;
 
-const LOG: &str = "cfgstore_server::data_dir";
-
 /// An existing directory keeps its mode, with which an administrator can admit the server's group.
 const DIR_MODE: u32 = 0o700;
 
@@ -71,7 +69,7 @@ fn check_user(paths: &HostPaths) -> Result<(), StartError> {
     if paths.autostart_lock().exists() {
         return Err(StartError::config("--data-dir", reason));
     }
-    tracing::warn!(target: LOG, "{reason}");
+    tracing::warn!("{reason}");
     Ok(())
 }
 
@@ -107,7 +105,7 @@ pub fn check_content(data_dir: &Path) -> Result<(), StartError> {
     };
     if read_host_role(data_dir).has_store {
         // The directory also contains a member, which must remain usable.
-        tracing::warn!(target: LOG, data_dir = %data_dir.display(), program, "the data directory also holds another program's data, which is not served");
+        tracing::warn!(data_dir = %data_dir.display(), program, "the data directory also holds another program's data, which is not served");
         return Ok(());
     }
     Err(StartError::OtherStore {
@@ -125,7 +123,7 @@ pub fn check_no_member_below(data_dir: &Path) -> Result<(), StartError> {
         return Ok(());
     };
     if is_member(data_dir) {
-        tracing::warn!(target: LOG, directory = %below.display(), "a subdirectory holds the data of another member, which is not served");
+        tracing::warn!(directory = %below.display(), "a subdirectory holds the data of another member, which is not served");
         return Ok(());
     }
     Err(StartError::config(

@@ -12,8 +12,6 @@ use tonic::{Code, Status};
 
 use crate::violations;
 
-const LOG: &str = "cfgstore_server::errors";
-
 const HOW_TO_WRITE_VARIABLES: &str = "change them on a member, or join this host again with a token from \
     `cfgctl token create host --write-variables` and its other options";
 
@@ -156,7 +154,7 @@ pub fn of_propose(error: ProposeError) -> Status {
         E::ShuttingDown => stopped(),
         E::Timeout { .. } => timed_out(),
         E::Unavailable { reason } => {
-            tracing::warn!(target: LOG, %reason, "the outcome of a write is unknown");
+            tracing::warn!(%reason, "the outcome of a write is unknown");
             Status::unavailable(EtcdError::TimedOutAfterLeaderFailure.text())
         }
         other => unexpected(&other),
@@ -408,13 +406,13 @@ pub fn too_many_requests() -> Status {
 /// Converts an error variant that has no mapping yet. The code is `Unavailable`, because a write may have
 /// been committed.
 fn unexpected(error: &dyn std::error::Error) -> Status {
-    tracing::error!(target: LOG, %error, "the error has no mapping to an etcd status");
+    tracing::error!(%error, "the error has no mapping to an etcd status");
     Status::unavailable(error.to_string())
 }
 
 /// Returns the error for an outcome that does not match its command, which indicates a bug.
 pub fn mismatch(outcome: &Outcome) -> Status {
-    tracing::error!(target: LOG, ?outcome, "the outcome does not match the command");
+    tracing::error!(?outcome, "the outcome does not match the command");
     Status::internal("cfgstore: the outcome does not match the command")
 }
 

@@ -1,7 +1,6 @@
 //! What a member and an agent both build on: settings, errors, metrics, traces and the data directory.
 //!
-//! `core/host` adds the sockets, the mirror and the agent, and `core/server` the member. Every log line names a target
-//! below `cfgstore_server`, so that one filter of `--log-level` covers the whole server.
+//! `core/host` adds the sockets, the mirror and the agent, and `core/server` the member.
 //!
 //! The modules are declared below in groups, and each imports only the groups before its own.
 //! `core/common/tests/order.rs` holds this order.

@@ -13,8 +13,6 @@ use tonic::codegen::http::{Response, StatusCode};
 
 use crate::context::Context;
 
-const LOG: &str = "cfgstore_server::http::health";
-
 /// The name of etcd's alarm for diverged members.
 const CORRUPT: &str = "CORRUPT";
 
@@ -77,7 +75,7 @@ async fn health(ctx: &Context, excluded: &HashSet<&str>, serializable: bool) -> 
     };
     ctx.metrics.health.record_result(fault.is_none());
     if let Some(reason) = &fault {
-        tracing::warn!(target: LOG, %reason, "/health reports a failure");
+        tracing::warn!(%reason, "/health reports a failure");
     }
     health_response(fault.as_deref())
 }
@@ -103,7 +101,7 @@ async fn run_checks(
         }
     }
     if failed {
-        tracing::warn!(target: LOG, kind = kind.name(), checks = lines, "a health check failed");
+        tracing::warn!(kind = kind.name(), checks = lines, "a health check failed");
         return text(StatusCode::SERVICE_UNAVAILABLE, lines + "\n");
     }
     if !verbose {

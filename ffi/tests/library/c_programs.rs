@@ -207,7 +207,7 @@ fn a_trace_context_applies_to_the_requests_of_its_thread() {
     let (directory, log) = (TestDir::new(), tempfile::NamedTempFile::new().unwrap());
     tracing_subscriber::registry()
         .with(tracing_subscriber::fmt::layer().with_writer(log.reopen().unwrap()))
-        .with(Targets::new().with_target("cfgstore_server::trace", LevelFilter::DEBUG))
+        .with(Targets::new().with_target("cfgstore_server_base::trace", LevelFilter::DEBUG))
         .init();
     let program = compile(C, &test_program("trace.c"), Linking::Shared, directory.path());
     run(&program, &server(directory.path()).urls()[0]);

@@ -7,8 +7,6 @@ use super::load::Loaded;
 use crate::host::mirror_writer::is_mirrored;
 use crate::host::mirrors::Mirrors;
 
-const LOG: &str = "cfgstore_server::agent::backlog";
-
 /// Maximum size of the keys and values that are buffered while publishing fails.
 const MAX_BACKLOG_BYTES: usize = 64 << 20;
 
@@ -42,7 +40,6 @@ pub(super) fn publish_copy(mirrors: &mut Mirrors, loaded: &Loaded, has_releases:
     let served = mirrors.main.current().map(|served| served.cluster_id());
     if served.is_some_and(|cluster_id| cluster_id != 0 && cluster_id != loaded.cluster_id) {
         tracing::warn!(
-            target: LOG,
             cluster = format!("{:016x}", loaded.cluster_id),
             "the members have a different store than the mirror: theirs was restored from a \
              backup of it, or the mirror came from a seed"

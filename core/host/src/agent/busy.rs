@@ -3,9 +3,8 @@
 //! An agent forwards the calls of its host's processes to one member. If that is a follower, each write takes a detour
 //! through it to the leader and back.
 //!
-//! The watch that feeds the host's *mirror*, its copy of the store in shared memory, moves along. A write also waits
-//! for the mirror, and a follower learns of a commit later. The open watches of local processes stay, because a watch
-//! of a quiet key could not resume after a compaction.
+//! The watch that feeds the mirror moves along. A write also waits for the mirror, and a follower learns of a commit
+//! later. The open watches of local processes stay, because a watch of a quiet key could not resume after a compaction.
 //!
 //! Agents that seldom write stay at their endpoints, and so do all agents once the leader serves many watches.
 
@@ -15,8 +14,6 @@ use std::time::Duration;
 use cfgstore_client::Client;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
-
-const LOG: &str = "cfgstore_server::agent::busy";
 
 /// An agent is busy if it gets this many writes and locks within [`BUSY_WINDOW`].
 const BUSY_WRITE_COUNT: usize = 16;
@@ -33,12 +30,12 @@ pub(super) async fn move_to_leader_when_busy(client: Client, writes: Arc<Notify>
         match client.move_to_leader().await {
             Ok(has_moved) => {
                 if has_moved {
-                    tracing::info!(target: LOG, "this agent writes often, so it now uses the cluster's leader");
+                    tracing::info!("this agent writes often, so it now uses the cluster's leader");
                 }
                 sleep(MOVE_INTERVAL).await;
             }
             Err(error) => {
-                tracing::debug!(target: LOG, %error, "the agent does not move to the leader");
+                tracing::debug!(%error, "the agent does not move to the leader");
                 sleep(RETRY_DELAY).await;
             }
         }

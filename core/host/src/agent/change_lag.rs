@@ -12,8 +12,6 @@ use tokio::sync::Semaphore;
 use crate::host::metrics::HostMetrics;
 use crate::host::mirror_writer::is_mirrored;
 
-const LOG: &str = "cfgstore_server::agent::change_lag";
-
 /// Minimum time between two requests.
 const INTERVAL: Duration = Duration::from_secs(10);
 
@@ -51,7 +49,7 @@ impl ChangeLag {
                 Ok(Some(changed_unix_ms)) => metrics.record_change(changed_unix_ms, now),
                 Ok(None) => {}
                 Err(error) if error.kind == ErrorKind::Unsupported => permit.semaphore().close(),
-                Err(error) => tracing::debug!(target: LOG, %error, "cannot measure the lag of a change"),
+                Err(error) => tracing::debug!(%error, "cannot measure the lag of a change"),
             }
             tokio::time::sleep(INTERVAL).await;
         });

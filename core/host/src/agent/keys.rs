@@ -1,9 +1,8 @@
 //! Holds the *data keys* that the members have granted to an agent, with which its host decrypts the secrets of
 //! environments.
 //!
-//! An agent is the server of a host without a store. The keys arrive in reports from a member. The agent *offers* them
-//! to the host's *mirrors*, the copies of the store in shared memory, from which local processes take them. A file
-//! keeps the keys for a reboot during an outage.
+//! The keys arrive in reports from a member. The agent *offers* them to the host's mirrors, from which local processes
+//! take them. A file keeps the keys for a reboot during an outage.
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -18,8 +17,6 @@ use prost::Message;
 use super::backlog::Backlog;
 use crate::host::applied_rights::MAX_KEY_WAIT;
 use crate::host::mirrors::Mirrors;
-
-const LOG: &str = "cfgstore_server::agent::keys";
 
 pub(super) struct GrantedKeys {
     path: PathBuf,
@@ -81,7 +78,7 @@ impl GrantedKeys {
             self.is_saved = false;
         }
         if let Err(error) = self.save() {
-            tracing::warn!(target: LOG, %error, "the encryption keys were not saved for a restart during an outage; it will be retried");
+            tracing::warn!(%error, "the encryption keys were not saved for a restart during an outage; it will be retried");
             // A revoked key must not remain in the old file.
             let has_lost_grant = former
                 .iter()

@@ -19,8 +19,6 @@ use super::AgentConfig;
 use super::rights::Standing;
 use crate::host::sync::Watcher;
 
-const LOG: &str = "cfgstore_server::agent::members";
-
 /// The list is read this often, because a new member must be known before the last old one is removed.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -68,7 +66,7 @@ impl MemberList {
             if !self.cluster.members().is_empty()
                 && let Err(error) = self.cluster.update_members(&client).await
             {
-                tracing::debug!(target: LOG, %error, "the member list was not updated");
+                tracing::debug!(%error, "the member list was not updated");
             }
             self.save(self.cluster.members());
             tokio::time::sleep(REFRESH_INTERVAL).await;
@@ -81,14 +79,13 @@ impl MemberList {
         }
         let urls = Address::Members(members.clone()).urls().join(",");
         tracing::info!(
-            target: LOG,
             members = urls,
             "the agent uses these members besides its endpoints"
         );
 
         let content = format!("{}{urls}\n", self.endpoints_line);
         if let Err(error) = super::small_file::replace(&self.path, content.as_bytes()) {
-            tracing::warn!(target: LOG, %error, "the member list was not saved, so a restarted agent knows only its endpoints");
+            tracing::warn!(%error, "the member list was not saved, so a restarted agent knows only its endpoints");
         }
         self.saved = members;
     }

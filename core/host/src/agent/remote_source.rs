@@ -53,8 +53,6 @@ use crate::host::saved::RightsSource;
 use crate::host::shared::SharedHost;
 use crate::host::sync::{Watched, Watcher};
 
-const LOG: &str = "cfgstore_server::agent::remote_source";
-
 /// Bounds of the exponential backoff between loads.
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
@@ -541,7 +539,7 @@ impl RemoteSource {
         if rights != self.rights
             && let Err(error) = rights::save(&self.rights_path, &rights)
         {
-            tracing::warn!(target: LOG, %error, "the permissions were not saved, so rules grant nothing after a restart until a member responds");
+            tracing::warn!(%error, "the permissions were not saved, so rules grant nothing after a restart until a member responds");
         }
         if rights.readable != self.rights.readable {
             self.stored.last_copy.limit_to(&rights.readable);
@@ -639,7 +637,7 @@ impl RemoteSource {
             _ if self.is_paused => return,
             SyncState::Following => return,
             SyncState::Failed(_) | SyncState::Refused(_) => {
-                tracing::info!(target: LOG, "the mirror follows the members again")
+                tracing::info!("the mirror follows the members again")
             }
             SyncState::Starting => {}
         }
@@ -677,10 +675,10 @@ impl RemoteSource {
         match self.shared.sync_state.get() {
             SyncState::Failed(previous) if previous == reason => return,
             SyncState::Failed(_) => {
-                tracing::debug!(target: LOG, %reason, "the mirror does not follow the members yet")
+                tracing::debug!(%reason, "the mirror does not follow the members yet")
             }
             _ => {
-                tracing::error!(target: LOG, %reason, "the mirror does not follow the members; readers keep the last copy")
+                tracing::error!(%reason, "the mirror does not follow the members; readers keep the last copy")
             }
         }
         self.shared.sync_state.set(SyncState::Failed(reason));

@@ -21,8 +21,6 @@ use super::rights::Standing;
 use crate::host::mirror::Mirror;
 use crate::host::report::HostIdentity;
 
-const LOG: &str = "cfgstore_server::agent::reporter";
-
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// How long the first report may delay the start, and the last one the shutdown of a host.
 const MAX_DELAY: Duration = Duration::from_secs(1);
@@ -47,7 +45,6 @@ impl Reporting {
         let ended = timeout(MAX_DELAY.max(of_container.unwrap_or_default()), self.task).await;
         if ended.is_err() && of_container.is_some() {
             tracing::warn!(
-                target: LOG,
                 "no member has confirmed that this container stops; if `cfgctl env status` waits for it, run `cfgctl cluster remove NAME`"
             );
         }
@@ -143,7 +140,7 @@ impl Reporter {
                     contact.may_be_listed = false;
                     delay = REPORT_INTERVAL;
                 }
-                Err(error) => tracing::debug!(target: LOG, %error, "the host's revision was not reported"),
+                Err(error) => tracing::debug!(%error, "the host's revision was not reported"),
             }
             contact.stream = None;
             sleep(delay).await;

@@ -11,8 +11,6 @@ use cfgstore_mirror::{Entry, KeyRanges, Origin, ReadError, Snapshot};
 use crate::host::last_copy::LastCopy;
 use crate::host::mirrors::Mirrors;
 
-const LOG: &str = "cfgstore_server::agent::stored_copy";
-
 pub(super) struct StoredCopies {
     pub last_copy: LastCopy,
     seed: Option<PathBuf>,
@@ -48,7 +46,6 @@ impl StoredCopies {
             restored: true,
         };
         tracing::warn!(
-            target: LOG,
             revision = stored.revision(),
             "no member answers: a stored copy is served"
         );
@@ -86,7 +83,7 @@ impl StoredCopies {
             Ok(last) => Some(last),
             Err(ReadError::NotFound { .. }) => None,
             Err(error) => {
-                tracing::warn!(target: LOG, %error, "the last copy is unreadable");
+                tracing::warn!(%error, "the last copy is unreadable");
                 None
             }
         }
@@ -97,7 +94,7 @@ impl StoredCopies {
             Ok(seed) => Some(seed),
             Err(reason) => {
                 // An unusable seed is tried and logged only once.
-                tracing::error!(target: LOG, %reason, "the seed is ignored");
+                tracing::error!(%reason, "the seed is ignored");
                 self.seed_error = Some(reason);
                 self.seed = None;
                 None

@@ -29,8 +29,6 @@ use crate::net::budget::{ConnectionBytes, MemoryBudget, Share};
 use crate::net::http2::PIECE_BYTES;
 use crate::net::{SMALL_DATA_BYTES, time_to_read};
 
-const LOG: &str = "cfgstore_server::grpc::unread";
-
 /// Maximum size of a single response message.
 pub const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
@@ -189,7 +187,7 @@ async fn watch<B>(source: Weak<Mutex<Source<B>>>, idle_timeout: Duration, time: 
     let body = source.body.take();
     drop(source);
     drop(body);
-    tracing::info!(target: LOG, "dropped a response that the client read too slowly");
+    tracing::info!("dropped a response that the client read too slowly");
 }
 
 /// Returns once the client has read nothing between two checks.

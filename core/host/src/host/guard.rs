@@ -26,8 +26,6 @@ use cfgstore_server_base::stop::Stop;
 use cfgstore_server_base::sys;
 use tokio::time::MissedTickBehavior;
 
-const LOG: &str = "cfgstore_server::host::guard";
-
 /// The time between two checks of the lock file and the write-ahead log. It bounds how long two servers can both grant
 /// the same lock to their clients.
 ///
@@ -99,7 +97,7 @@ impl LogFile {
     fn reopen_if_displaced(&mut self, lock: &TrackedFile) {
         // After a failure, the old file stays in use until the next attempt.
         if self.repair.should_recreate(&self.file, Some(lock)) && self.reopen().is_ok() {
-            tracing::info!(target: LOG, "the log file was removed or rotated, and continues here");
+            tracing::info!("the log file was removed or rotated, and continues here");
         }
     }
 

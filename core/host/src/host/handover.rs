@@ -25,8 +25,6 @@ use tokio::sync::watch;
 
 use super::sync::{Exclusive, Watched};
 
-const LOG: &str = "cfgstore_server::host::handover";
-
 /// The list is padded to this size and overwritten in place, so that hundreds of locks fit on a full disk.
 const RESERVED_BYTES: usize = 64 << 10;
 /// A lock is listed against a crash only once it has lasted this long. A shorter one is not worth a write.
@@ -86,7 +84,7 @@ impl Handover {
     /// other machine shares the store.
     pub fn open(data_dir: &Path, is_standalone: bool) -> Handover {
         Handover::load(data_dir, is_standalone)
-            .inspect_err(|error| tracing::warn!(target: LOG, %error, "cannot open {HELD_LOCKS} or {LOCK_HOLDERS}; a restart may end locks"))
+            .inspect_err(|error| tracing::warn!(%error, "cannot open {HELD_LOCKS} or {LOCK_HOLDERS}; a restart may end locks"))
             .unwrap_or_default()
     }
 
@@ -202,7 +200,7 @@ impl Handover {
             list_file.set_len(json.len() as u64)
         });
         if let Err(error) = written {
-            tracing::warn!(target: LOG, %error, "cannot write {HELD_LOCKS}; a restart may end locks");
+            tracing::warn!(%error, "cannot write {HELD_LOCKS}; a restart may end locks");
         }
     }
 }

@@ -14,8 +14,6 @@ use cfgstore_mirror::{AppendableCopy, KeyRanges, PublishError, Snapshot};
 use super::mirror_writer::is_mirrored;
 use super::mirrors::Rights;
 
-const LOG: &str = "cfgstore_server::host::last_copy";
-
 /// Minimum interval between saves.
 const SAVE_EVERY: Duration = Duration::from_secs(5);
 /// The interval is at least this multiple of the duration of the last save, to leave disk bandwidth for other
@@ -152,7 +150,7 @@ impl LastCopy {
         match thread {
             Ok(thread) => self.running = Some(thread),
             Err(error) => {
-                tracing::warn!(target: LOG, %error, "no thread to save the mirror's last copy; it will be retried")
+                tracing::warn!(%error, "no thread to save the mirror's last copy; it will be retried")
             }
         }
     }
@@ -164,7 +162,7 @@ impl LastCopy {
         let covered = Snapshot::open_file(&self.path).map(|saved| saved.ranges());
         if covered.is_ok_and(|covered| covered.intersection(readable) != covered) {
             if let Err(error) = AppendableCopy::remove(&self.path) {
-                tracing::error!(target: LOG, %error, "the last copy has keys that are no longer readable and cannot be removed");
+                tracing::error!(%error, "the last copy has keys that are no longer readable and cannot be removed");
             }
             (self.saved, self.pause) = (None, Duration::ZERO);
         }
@@ -195,7 +193,7 @@ impl LastCopy {
             }
             Err(error) => {
                 self.pause = (self.pause * 2).clamp(SAVE_EVERY, MAX_BACKOFF.max(self.pause));
-                tracing::warn!(target: LOG, %error, "the mirror's last copy could not be saved; it will be retried");
+                tracing::warn!(%error, "the mirror's last copy could not be saved; it will be retried");
             }
         }
     }

@@ -33,8 +33,6 @@ use super::state::HostState;
 use super::sync::Watcher;
 use super::{pools, releases};
 
-const LOG: &str = "cfgstore_server::host::mirror";
-
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum number of queued calls of [`Mirror::ensure_open`]. Further callers wait.
@@ -408,7 +406,7 @@ impl MirrorThread {
         let _ = self.stop.send(());
         let joined = tokio::task::spawn_blocking(move || self.thread.join()).await;
         if !matches!(joined, Ok(Ok(()))) {
-            tracing::error!(target: LOG, "the mirror thread did not exit cleanly");
+            tracing::error!("the mirror thread did not exit cleanly");
         }
     }
 }
@@ -506,7 +504,7 @@ impl Inbox {
             match open() {
                 Ok(mirrors) => return Some((mirrors, request)),
                 Err(error) => {
-                    tracing::error!(target: LOG, %error, "cannot open the mirror that a local process requested");
+                    tracing::error!(%error, "cannot open the mirror that a local process requested");
                     let _ = request.send(Err(error.to_string()));
                 }
             }

@@ -17,8 +17,6 @@ use super::releases::Releases;
 use super::state::{HostState, MirrorState};
 use super::sync::{Published, Watched};
 
-const LOG: &str = "cfgstore_server::host::mirror_writer";
-
 /// Bounds of the exponential backoff after a failed publish.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
@@ -94,7 +92,7 @@ pub(crate) fn publisher_options(paths: &HostPaths, mirror_dir: Option<&Path>) ->
     }
     let mut options = PublisherOptions::linked(paths.mirror_link());
     if let Some(fault) = host::shared_memory_fault() {
-        tracing::warn!(target: LOG, "{fault}; {}", host::SHARED_MEMORY_REMEDY);
+        tracing::warn!("{fault}; {}", host::SHARED_MEMORY_REMEDY);
         options.location = Location::Linked {
             link: paths.mirror_link(),
             root: paths.data_dir().to_path_buf(),
@@ -194,12 +192,12 @@ impl MirrorWriter {
         }
         let publisher = Publisher::open(self.options.clone())?;
         if let Some(damage) = publisher.found_damage() {
-            tracing::warn!(target: LOG, %damage, "the mirror left by the last process is unreadable, it is replaced");
+            tracing::warn!(%damage, "the mirror left by the last process is unreadable, it is replaced");
         }
         self.live.pools.open(publisher.dir(), &self.options);
         self.live.releases.open(publisher.dir(), &self.options);
         if let Err(error) = cfgstore_mirror::notes::create(publisher.dir(), &self.options) {
-            tracing::warn!(target: LOG, %error, "the status will not see the requests and departed workers of this mirror's readers");
+            tracing::warn!(%error, "the status will not see the requests and departed workers of this mirror's readers");
         }
         self.live.releases.update_running_steps(publisher.current());
         self.dir = Some(publisher.dir().to_path_buf());
@@ -281,7 +279,7 @@ impl MirrorWriter {
     pub fn offer_keys(&mut self, keys: Vec<(String, String)>) {
         self.keys = Some(keys);
         if let Err(error) = self.write_keys() {
-            tracing::warn!(target: LOG, %error, "the encryption keys could not be offered to this host's programs; it will be retried");
+            tracing::warn!(%error, "the encryption keys could not be offered to this host's programs; it will be retried");
         }
     }
 
@@ -386,7 +384,7 @@ impl MirrorWriter {
         match self.try_publish(write) {
             Ok(()) => {
                 if self.failure.take().is_some() {
-                    tracing::info!(target: LOG, "the mirror is published again");
+                    tracing::info!("the mirror is published again");
                 }
                 true
             }
@@ -416,7 +414,7 @@ impl MirrorWriter {
         };
         let done = write(publisher)?;
         if done.rewrite_deferred {
-            tracing::warn!(target: LOG, "the mirror's file system is short of space, only a delta was published");
+            tracing::warn!("the mirror's file system is short of space, only a delta was published");
         }
         self.live.releases.update_running_steps(publisher.current());
         let progress = publisher.current().map(|published| MirrorProgress::of(published));
@@ -429,7 +427,7 @@ impl MirrorWriter {
         // Log each kind of error once. The messages cannot be compared, because they contain changing sizes.
         let kind = |error: &PublishError| std::mem::discriminant(error);
         if before.as_ref().map(|failure| kind(&failure.error)) != Some(kind(&error)) {
-            tracing::error!(target: LOG, %error, "the mirror could not be published; readers keep the last generation, and it will be retried");
+            tracing::error!(%error, "the mirror could not be published; readers keep the last generation, and it will be retried");
         }
         let pause = before.map_or(MIN_BACKOFF, |failure| (failure.pause * 2).min(MAX_BACKOFF));
         let missing_space = match &error {
@@ -487,12 +485,12 @@ impl MirrorWriter {
         match result {
             Ok(()) => true,
             Err(PublishError::Removed { path }) => {
-                tracing::error!(target: LOG, path = %path.display(), "the mirror or one of its files was removed; creating a new one");
+                tracing::error!(path = %path.display(), "the mirror or one of its files was removed; creating a new one");
                 self.abandon_dir();
                 false
             }
             Err(error) => {
-                tracing::debug!(target: LOG, %error, "the mirror heartbeat failed");
+                tracing::debug!(%error, "the mirror heartbeat failed");
                 true
             }
         }

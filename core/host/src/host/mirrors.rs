@@ -34,8 +34,6 @@ use super::shared::SharedHost;
 use super::state::{MirrorState, SiteStatus};
 use super::{usage_scan, web_keys};
 
-const LOG: &str = "cfgstore_server::host::mirrors";
-
 /// What the readers of a host may read. By default, that is nothing.
 #[derive(Debug, Default, PartialEq)]
 pub struct Rights {
@@ -258,7 +256,7 @@ impl Mirrors {
         };
         mirrors.open_sites();
         if let Err(error) = cfgstore_link_values::UsageRecord::create_file(&layout.group.socket_dir) {
-            tracing::warn!(target: LOG, %error, "cannot create a file beside the socket, so `cfgctl env status` will not see this host's processes");
+            tracing::warn!(%error, "cannot create a file beside the socket, so `cfgctl env status` will not see this host's processes");
         }
         Ok(mirrors)
     }
@@ -290,7 +288,6 @@ impl Mirrors {
         }
         if let Some(reason) = self.site_error.as_ref().filter(|_| !was_failing) {
             tracing::error!(
-                target: LOG,
                 reason,
                 "cannot open the mirror of a site's unix user; it will be retried"
             );
@@ -569,6 +566,6 @@ fn last_confirmed_boot_ms(writer: &MirrorWriter) -> Option<u64> {
 
 fn log_unremoved(result: Result<(), PublishError>) {
     if let Err(error) = result {
-        tracing::error!(target: LOG, %error, "cannot remove the mirror of a site's former unix user");
+        tracing::error!(%error, "cannot remove the mirror of a site's former unix user");
     }
 }

@@ -27,8 +27,6 @@ use super::shared::SharedHost;
 use super::state::HostState;
 use super::sync::{Exclusive, Watched};
 
-const LOG: &str = "cfgstore_server::host::releases";
-
 /// The time between two scans of the pages. Like the intervals below, it adds to the time until a withdrawal.
 const SCAN_INTERVAL: Duration = Duration::from_millis(100);
 /// The time between reports with failed or slow requests. It limits the load on the members when many hosts fail.
@@ -68,7 +66,7 @@ impl Releases {
         match Page::open(dir, options) {
             Ok(opened) => self.page.with(|page| *page = Some(opened)),
             Err(error) => {
-                tracing::warn!(target: LOG, %error, "the readers of this mirror cannot count their requests in releases")
+                tracing::warn!(%error, "the readers of this mirror cannot count their requests in releases")
             }
         }
     }

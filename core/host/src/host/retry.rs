@@ -5,8 +5,6 @@ use std::time::Duration;
 use cfgstore_server_base::stop::Stop;
 use tonic::Status;
 
-const LOG: &str = "cfgstore_server::service::session";
-
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Repeats the attempt until it succeeds or the server stops.
@@ -18,7 +16,7 @@ where
         let Err(error) = attempt().await else {
             return Ok(());
         };
-        tracing::debug!(target: LOG, %error, "a lock operation failed; it will be retried");
+        tracing::debug!(%error, "a lock operation failed; it will be retried");
         tokio::select! {
             () = tokio::time::sleep(RETRY_DELAY) => {}
             () = stop.stopped() => return Err(error),

@@ -31,8 +31,6 @@ use super::rule::Rule;
 use super::state::HostState;
 use super::sync::{Exclusive, Published};
 
-const LOG: &str = "cfgstore_server::host::site_users";
-
 /// The permissions that connecting to a unix socket needs.
 const CONNECT_PERMISSIONS: u16 = acl::READ | acl::WRITE;
 
@@ -378,7 +376,6 @@ fn log_new_error(known: &Option<String>, new: &Option<String>) {
         && known != new
     {
         tracing::error!(
-            target: LOG,
             reason,
             "the unix users of linked sites may lack their access; it will be retried"
         );

@@ -37,8 +37,6 @@ use crate::net::slots::ConnectionSlots;
 use crate::net::{LINGER, http2};
 use crate::role::Role;
 
-const LOG: &str = "cfgstore_server::listeners::accept";
-
 /// The frames for an HTTP/2 client that gets no slot: empty SETTINGS, then GOAWAY with REFUSED_STREAM and
 /// last stream id 0.
 const REFUSAL: &[u8] = b"\0\0\0\x04\0\0\0\0\0\0\0\x08\x07\0\0\0\0\0\0\0\0\0\0\0\0\x07";
@@ -182,14 +180,14 @@ async fn dispatch(
             )
             .await
             {
-                tracing::debug!(target: LOG, %error, "a connection over HTTP/2 ended");
+                tracing::debug!(%error, "a connection over HTTP/2 ended");
             }
         }
         (Protocol::Http1, _, Some(service)) => {
             serve_http1(connection, service, head_timeout, role, &entrance.dropped).await;
         }
         (Protocol::Http2, false, _) | (Protocol::Http1, _, None) => {
-            tracing::debug!(target: LOG, ?protocol, "this socket does not serve the client's protocol");
+            tracing::debug!(?protocol, "this socket does not serve the client's protocol");
         }
     }
 }
@@ -296,6 +294,6 @@ async fn serve_http1(
         }
     };
     if let Err(error) = ended {
-        tracing::debug!(target: LOG, %error, "a connection over HTTP/1 ended");
+        tracing::debug!(%error, "a connection over HTTP/1 ended");
     }
 }

@@ -26,8 +26,6 @@ use crate::host::handover::{Handover, HeldLock};
 use crate::host::rules::{LocalAccess, Rules};
 use crate::net::caller::Peer;
 
-const LOG: &str = "cfgstore_server::listeners::adoption";
-
 /// The time between two checks of a holder's file lock, and between two attempts.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A lock is given up after this many refusals. A host that has just changed its role may be refused for a moment.
@@ -62,7 +60,7 @@ pub(super) async fn adopt_lock(
             if refusals == MAX_REFUSALS {
                 let lock = lock.name.escape_ascii();
                 let reason = status.message();
-                tracing::warn!(target: LOG, %lock, reason, "cannot take over a lock; it ends with its lease");
+                tracing::warn!(%lock, reason, "cannot take over a lock; it ends with its lease");
                 break;
             }
             tokio::select! {

@@ -1,5 +1,4 @@
-//! The protocols that this server serves, each as one [`Listener`]. The server is a *member* of the cluster, or an
-//! *agent* that forwards its host's calls to the members.
+//! The protocols that a member or an agent serves, each as one [`Listener`].
 //!
 //! gRPC and HTTP ([`accept`], [`endpoint`]) are built in. The program passes further
 //! listeners to the server, so that the libraries which embed a member do not contain them.
@@ -36,8 +35,6 @@ use crate::role::Role;
 use accept::Http;
 pub use endpoint::Endpoint;
 pub use socket::{Host, Socket, SocketContext, Stream};
-
-const LOG: &str = "cfgstore_server::listeners";
 
 /// A protocol with its own addresses.
 pub trait Listener: Send {
@@ -228,7 +225,7 @@ fn warn_of_locked_ports(role: &Role) {
     // A host that has joined a cluster is about to get its users.
     let is_open_soon = role.is_auth_enabled() == Some(true) || role.config().node.is_some();
     if let Some(warning) = role.config().users_warning(is_open_soon) {
-        tracing::warn!(target: LOG, "{}", warning.message);
+        tracing::warn!("{}", warning.message);
     }
 }
 
@@ -272,7 +269,7 @@ impl Serving {
     pub async fn finish(&mut self, grace: Duration) {
         self.host = None;
         if tokio::time::timeout(grace, self.join_tasks()).await.is_err() {
-            tracing::info!(target: LOG, "aborting the calls that are still open after the grace period");
+            tracing::info!("aborting the calls that are still open after the grace period");
             self.tasks.shutdown().await;
         }
         // Wait briefly for the streams through which local processes hold locks. If a holder has just exited, its
@@ -284,7 +281,7 @@ impl Serving {
     async fn join_tasks(&mut self) {
         while let Some(ended) = self.tasks.join_next().await {
             if let Err(error) = ended {
-                tracing::warn!(target: LOG, %error, "a serving task panicked");
+                tracing::warn!(%error, "a serving task panicked");
             }
         }
     }

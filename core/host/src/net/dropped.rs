@@ -11,8 +11,6 @@ use cfgstore_server_base::metrics::{Collector, Samples, catalog};
 
 use crate::net::per_address::LOG_INTERVAL;
 
-const LOG: &str = "cfgstore_server::net::dropped";
-
 /// Why a connection was not served.
 #[derive(Clone, Copy, Debug)]
 pub enum DropCause {
@@ -83,7 +81,7 @@ impl DroppedConnections {
         {
             counter.logged_at = Some(Instant::now());
             let host = from.map_or_else(|| "unix".to_owned(), |from| from.to_string());
-            tracing::warn!(target: LOG, host, total = counter.total, "{warning}");
+            tracing::warn!(host, total = counter.total, "{warning}");
         }
     }
 }

@@ -21,8 +21,6 @@ use crate::net::local_stream::LocalStream;
 use crate::net::slots::ConnectionSlots;
 use crate::net::socket_file::SocketFile;
 
-const LOG: &str = "cfgstore_server::net::listen";
-
 /// Access to the socket allows changing the configuration, so only the owner and the group have it.
 const SOCKET_MODE: u32 = 0o660;
 /// Every user may connect to a socket that serves only metrics and health checks.
@@ -226,12 +224,12 @@ impl Listening {
         let socket = self.binding.path.display();
         match self.binding.bind_again().await {
             Ok(listener) => {
-                tracing::warn!(target: LOG, %socket, "the socket was removed or replaced, and is bound again");
+                tracing::warn!(%socket, "the socket was removed or replaced, and is bound again");
                 (self.listener, self.is_failing) = (listener, false);
             }
             Err(_) if self.is_failing => {}
             Err(error) => {
-                tracing::error!(target: LOG, %socket, %error, "the socket was removed or replaced, and cannot be bound; it will be retried");
+                tracing::error!(%socket, %error, "the socket was removed or replaced, and cannot be bound; it will be retried");
                 self.is_failing = true;
             }
         }
@@ -296,7 +294,7 @@ where
             continue;
         }
         if !std::mem::replace(&mut is_failing, true) {
-            tracing::warn!(target: LOG, %error, "a connection could not be accepted; it will be retried");
+            tracing::warn!(%error, "a connection could not be accepted; it will be retried");
         }
         tokio::time::sleep(ACCEPT_PAUSE).await;
     }

@@ -4,8 +4,6 @@ use crate::net::slots::MAX_EXTRA_CONNECTIONS;
 
 use cfgstore_server_base::sys;
 
-const LOG: &str = "cfgstore_server::net::open_files";
-
 /// Descriptors reserved for the log, snapshots, the checkpoint, the mirror and peer connections. A member
 /// cannot run without them, so clients never get them.
 const RESERVE: u64 = 256;
@@ -18,7 +16,6 @@ pub(crate) fn max_connections(allowed: usize) -> usize {
     let connections = within(allowed, limit);
     if connections < allowed.min(WARN_BELOW_CONNECTIONS) {
         tracing::warn!(
-            target: LOG,
             connections,
             open_files_limit = limit,
             "few clients can connect at once: raise the limit on open files (ulimit -Hn, or LimitNOFILE= of the unit)"

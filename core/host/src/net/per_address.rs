@@ -10,8 +10,6 @@ use cfgstore_common::IgnorePoison;
 use cfgstore_server_base::config::HostConfig;
 use tokio::sync::Semaphore;
 
-const LOG: &str = "cfgstore_server::net::per_address";
-
 /// The defaults do not apply to loopback, where a proxy may represent all clients.
 const DEFAULT_CONNECTIONS: usize = 8_192;
 const DEFAULT_STREAMS: usize = 65_536;
@@ -83,7 +81,7 @@ impl AddressLimits {
         }
         if state.logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
             state.logged = Some(Instant::now());
-            tracing::warn!(target: LOG, %address, "closing new connections of an address that has reached --max-connections-per-address");
+            tracing::warn!(%address, "closing new connections of an address that has reached --max-connections-per-address");
         }
         None
     }

@@ -12,8 +12,6 @@ use cfgstore_common::IgnorePoison;
 
 use crate::net::per_address::LOG_INTERVAL;
 
-const LOG: &str = "cfgstore_server::net::per_user";
-
 /// The unix users that have connections in one pool of slots.
 #[derive(Debug, Default)]
 pub(super) struct UserLimits(Arc<Mutex<State>>);
@@ -46,7 +44,6 @@ impl UserLimits {
         if state.logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
             state.logged = Some(Instant::now());
             tracing::warn!(
-                target: LOG,
                 uid,
                 "closing new connections of a unix user that has more than remain free for the others"
             );

@@ -9,8 +9,6 @@ use cfgstore_tls::{AllowedNames, KeyFiles, ServerSettings, ServerTls, Subject};
 use super::{HostConfig, ListenAddress, host_of};
 use crate::start_error::StartError;
 
-const LOG: &str = "cfgstore_server::config::tls";
-
 /// TLS towards either the clients or the other members. It applies only to `https` and `unixs` URLs.
 #[derive(Clone, Debug, Default)]
 pub struct TlsConfig {
@@ -106,7 +104,6 @@ impl HostConfig {
         if !addresses.iter().any(ListenAddress::is_tls) {
             if self.client_tls.is_set() || self.client_tls.cert_auth {
                 tracing::warn!(
-                    target: LOG,
                     "the TLS flags for clients have no effect, because no client URL starts with https://"
                 );
             }
@@ -174,6 +171,6 @@ fn self_signed(directory: &Path, urls: &[String], years: u32) -> Result<KeyFiles
         .self_signed()
         .and_then(|issued| issued.write_to(&files))
         .map_err(|error| StartError::Tls(error.into()))?;
-    tracing::info!(target: LOG, file = %files.cert_file.display(), "created a self-signed certificate");
+    tracing::info!(file = %files.cert_file.display(), "created a self-signed certificate");
     Ok(files)
 }

@@ -16,8 +16,6 @@ pub use config::{Collector, OtlpConfig, Protocol};
 use messages::{ExportRequest, ExportResponse};
 use transport::Failure;
 
-const LOG: &str = "cfgstore_server::otlp";
-
 /// Time limit for one request, including connecting.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -66,10 +64,10 @@ impl Exporter {
         let (signal, collector) = (self.signal, &self.collector.url);
         match (&sent, self.is_failing) {
             (Err(error), false) => {
-                tracing::warn!(target: LOG, ?signal, %collector, %error, "dropping telemetry until the collector accepts it");
+                tracing::warn!(?signal, %collector, %error, "dropping telemetry until the collector accepts it");
             }
             (Ok(()), true) => {
-                tracing::info!(target: LOG, ?signal, %collector, "the collector accepts telemetry again")
+                tracing::info!(?signal, %collector, "the collector accepts telemetry again")
             }
             _ => {}
         }

@@ -11,8 +11,6 @@ use tonic::{Code, Status};
 
 use super::{Span, Tracer};
 
-const LOG: &str = "cfgstore_server::trace::call";
-
 /// A call that is part of a trace. Its parts are boxed, so that they do not enlarge the futures of other calls.
 pub struct Traced {
     context: Box<TraceContext>,
@@ -33,7 +31,6 @@ impl Tracer {
         };
         trace::within(Some(context.clone()), || {
             tracing::debug!(
-                target: LOG,
                 call = head.uri.path(),
                 sampled = context.is_sampled(),
                 tracestate = context.state(),

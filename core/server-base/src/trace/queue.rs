@@ -8,8 +8,6 @@ use super::messages::{SpanKind, SpanMessage};
 use super::span::Record;
 use crate::otlp::{self, Collector, Exporter, Signal};
 
-const LOG: &str = "cfgstore_server::trace::queue";
-
 /// Further spans are dropped while this many are waiting.
 const MAX_QUEUED_SPANS: usize = 16_384;
 
@@ -32,7 +30,8 @@ impl Queue {
     pub fn start(collector: Collector, kind: SpanKind) -> Queue {
         let (spans, queued) = mpsc::channel(MAX_QUEUED_SPANS);
         let (send_now, requests) = mpsc::channel(1);
-        let warn = |error: std::io::Error| tracing::warn!(target: LOG, %error, "cannot start the export; all spans are dropped");
+        let warn =
+            |error: std::io::Error| tracing::warn!(%error, "cannot start the export; all spans are dropped");
         let run = move || match crate::runtime::runtime() {
             Ok(runtime) => runtime.block_on(export(collector, kind, queued, requests)),
             Err(error) => warn(error),

@@ -22,8 +22,6 @@ use super::shared::SharedHost;
 use super::state::{HostState, MirrorState};
 use super::sync::Exclusive;
 
-const LOG: &str = "cfgstore_server::host::pools";
-
 /// Limits on the named pools of a page. That of a rule is lower, because receivers cut off a long list of
 /// metrics, and one rule must not displace the others.
 const MAX_POOLS: usize = 64;
@@ -50,7 +48,7 @@ impl Pools {
         match Page::open(dir, options) {
             Ok(page) => self.0.with(|totals| totals.follow(page)),
             Err(error) => {
-                tracing::warn!(target: LOG, %error, "the PHP pools that read this mirror will have no metrics")
+                tracing::warn!(%error, "the PHP pools that read this mirror will have no metrics")
             }
         }
     }

@@ -20,8 +20,6 @@ use crate::host::layout::MirrorLayout;
 use crate::host::shared::SharedHost;
 use crate::host::sync::{Watched, Watcher};
 
-const LOG: &str = "cfgstore_server::host::saved::disk";
-
 /// The files are read again after this many snapshots, so that a damaged or deleted one is replaced.
 const SNAPSHOTS_BETWEEN_READS: u32 = 10;
 
@@ -103,7 +101,7 @@ fn record_save_result(host: &SharedHost, result: io::Result<()>) {
     if let Err(error) = result
         && !was_failing
     {
-        tracing::warn!(target: LOG, %error, "the linked environments were not saved for a start without this server; it will be retried");
+        tracing::warn!(%error, "the linked environments were not saved for a start without this server; it will be retried");
     }
 }
 

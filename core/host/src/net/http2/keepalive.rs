@@ -8,8 +8,6 @@ use cfgstore_server_base::config::HostConfig;
 use h2::{Ping, PingPong};
 use tokio::time::{Instant, sleep, timeout};
 
-const LOG: &str = "cfgstore_server::net::http2::keepalive";
-
 /// The time at which a connection last received bytes. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct LastRead(Arc<Mutex<Instant>>);
@@ -36,7 +34,7 @@ pub(super) async fn unresponsive(last_read: LastRead, mut pings: PingPong, confi
             sleep(remaining).await;
         }
         let Ok(Ok(_)) = timeout(config.grpc_keepalive_timeout, pings.ping(Ping::opaque())).await else {
-            tracing::debug!(target: LOG, "a client did not acknowledge a ping");
+            tracing::debug!("a client did not acknowledge a ping");
             return;
         };
     }

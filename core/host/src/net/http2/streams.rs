@@ -15,8 +15,6 @@ use cfgstore_common::IgnorePoison;
 use futures_util::future::BoxFuture;
 use tokio::task::coop;
 
-const LOG: &str = "cfgstore_server::net::http2::streams";
-
 /// The future that serves one stream.
 pub(super) type Serving<'a> = BoxFuture<'a, Result<(), h2::Error>>;
 
@@ -116,7 +114,7 @@ impl<'a> Streams<'a> {
             match catch_unwind(poll) {
                 Ok(Poll::Pending) => continue,
                 Ok(Poll::Ready(Err(error))) => {
-                    tracing::debug!(target: LOG, %error, "a response was not completed")
+                    tracing::debug!(%error, "a response was not completed")
                 }
                 Ok(Poll::Ready(Ok(()))) | Err(_) => {}
             }

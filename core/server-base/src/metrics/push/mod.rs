@@ -17,8 +17,6 @@ use crate::otlp::{Exporter, OtlpConfig, Signal};
 use crate::runtime::ticks;
 use crate::stop::Stop;
 
-const LOG: &str = "cfgstore_server::metrics::push";
-
 /// Datadog's agent aggregates over this time.
 const DOGSTATSD_INTERVAL: Duration = Duration::from_secs(10);
 /// The time by which the last push may delay a shutdown.
@@ -70,7 +68,7 @@ impl Pushing {
         self.stop.stop();
         let ended = async { while self.tasks.join_next().await.is_some() {} };
         if timeout(LAST_PUSH_TIMEOUT, ended).await.is_err() {
-            tracing::info!(target: LOG, "the last metrics were not delivered in time");
+            tracing::info!("the last metrics were not delivered in time");
         }
     }
 }
@@ -106,9 +104,9 @@ async fn to_dogstatsd(registry: Registry, mut schedule: Schedule, client: Dogsta
         let sent = client.send(&lines).await;
         match (&sent, was_failing) {
             (Err(error), false) => {
-                tracing::warn!(target: LOG, %error, "dropping metrics until DogStatsD accepts them")
+                tracing::warn!(%error, "dropping metrics until DogStatsD accepts them")
             }
-            (Ok(()), true) => tracing::info!(target: LOG, "DogStatsD accepts metrics again"),
+            (Ok(()), true) => tracing::info!("DogStatsD accepts metrics again"),
             _ => {}
         }
         was_failing = sent.is_err();
