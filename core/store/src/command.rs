@@ -236,6 +236,16 @@ impl Compare {
             target,
         }
     }
+
+    /// Requires that no key of a range has been put after `revision`. This does not notice a deletion.
+    pub fn unwritten_since(key: Bytes, range_end: Bytes, revision: i64) -> Compare {
+        Compare {
+            key,
+            range_end,
+            result: CompareResult::Less,
+            target: CompareTarget::Mod(revision + 1),
+        }
+    }
 }
 
 impl Txn {

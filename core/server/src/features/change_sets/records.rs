@@ -17,7 +17,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{
-    Compare, CompareTarget, Consent, DeleteRange, KeyRange, Put, Record, State, Txn, TxnOp,
+    Compare, CompareTarget, Consent, DeleteRange, KeyRange, Put, Record, State, Txn, TxnOp, prefix_range_end,
 };
 use prost::Message;
 
@@ -280,6 +280,11 @@ pub fn extend_txn(txn: &mut Txn, other: Txn) {
 /// Returns the comparison that requires a key's revision, where 0 means that the key does not exist.
 pub fn require_revision(key: Bytes, mod_revision: i64) -> Compare {
     Compare::equal(key, CompareTarget::Mod(mod_revision))
+}
+
+/// Returns the comparison that requires that no key with this prefix has been put since `state`.
+pub fn require_unwritten(prefix: &[u8], state: &State) -> Compare {
+    Compare::unwritten_since(prefix.to_vec().into(), prefix_range_end(prefix), state.revision())
 }
 
 /// Returns the comparison that requires that no change set has this id or a higher one.

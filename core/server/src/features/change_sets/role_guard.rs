@@ -14,8 +14,7 @@
 use bytes::Bytes;
 use cfgstore_common::namespace::{CANARY_PREFIX, CHANGE_PREFIX};
 use cfgstore_store::{
-    AuthCommand, AuthTxn, Command, Compare, CompareResult, CompareTarget, KeyRange, Permission,
-    PermissionKind, Record, Role, State, Txn, prefix_range_end,
+    AuthCommand, AuthTxn, Command, Compare, KeyRange, Permission, PermissionKind, Record, Role, State, Txn,
 };
 
 use super::records;
@@ -61,12 +60,7 @@ pub fn plan_step(state: &State, command: AuthCommand, role_after: Option<&Role>)
         // Other steps of change sets do not count. They take no lock, so a client could hold up a revocation with them.
         let newest_id = records::newest_first(state).next().map_or(0, |newest| newest.id);
         txn.compare.push(records::require_unused_id(newest_id + 1));
-        txn.compare.push(Compare {
-            key: CANARY_PREFIX.into(),
-            range_end: prefix_range_end(CANARY_PREFIX),
-            result: CompareResult::Less,
-            target: CompareTarget::Mod(state.revision() + 1),
-        });
+        txn.compare.push(records::require_unwritten(CANARY_PREFIX, state));
     }
 
     txn.compare.push(require_unchanged_roles(state));

@@ -1,4 +1,4 @@
-//! Plans the commands that create and delete an *environment*, which is one application's set of variables.
+//! Plans the commands that create and delete an environment.
 //!
 //! An environment exists once it is *declared*, which takes two keys. For `shop/prod`, they are:
 //!
@@ -14,15 +14,14 @@ use cfgstore_client::environment::{Declaration, Name};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_server_base::errors;
 use cfgstore_store::{
-    Caller, Command, Compare, CompareResult, DECLARED_PREFIX, KeyRange, Publication, State, Txn, TxnOp,
-    prefix_range_end,
+    Caller, Command, DECLARED_PREFIX, KeyRange, Publication, State, Txn, TxnOp, prefix_range_end,
 };
 use tonic::{Code, Status};
 
 use super::wording::DeclarationError;
 use super::{import, visible_environments};
 use crate::context::variables::allowed_reserved_names;
-use crate::features::change_sets::records::{self, put_or_delete, require_revision};
+use crate::features::change_sets::records::{self, put_or_delete, require_unwritten};
 use crate::features::descriptions;
 
 const MAX_ENVIRONMENTS: usize = 1_000;
@@ -154,12 +153,9 @@ fn guarded_command(state: &State, environment: &Name, writes: Vec<TxnOp>) -> Res
         .map_err(|error| errors::of_command(error.into()))?;
 
     // Require that no key was modified after `state`, neither in the folder nor under the prefix where a release stores
-    // its values. `require_revision` builds a test for an equal revision, which is changed here to "less than".
-    let compare = [cfgstore_releases::canary_key(&folder), folder].map(|prefix| Compare {
-        range_end: prefix_range_end(&prefix),
-        result: CompareResult::Less,
-        ..require_revision(prefix.into(), state.revision() + 1)
-    });
+    // its values.
+    let compare =
+        [cfgstore_releases::canary_key(&folder), folder].map(|prefix| require_unwritten(&prefix, state));
     Ok(Command::Publish(Publication::of_environments(Txn {
         compare: compare.into(),
         success: writes,

@@ -14,8 +14,8 @@ use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_server_base::errors;
 use cfgstore_store::{
-    CheckLimits, Command, Compare, CompareResult, CompareTarget, DeleteRange, KeyRange, Outcome, Put, Record,
-    Rollback, State, Txn, TxnOp, Write,
+    CheckLimits, Command, Compare, CompareTarget, DeleteRange, KeyRange, Outcome, Put, Record, Rollback,
+    State, Txn, TxnOp, Write,
 };
 use tonic::{Code, Status};
 
@@ -180,12 +180,11 @@ pub(crate) fn apply(state: &State, request: &pb::ApplyRequest) -> Result<Edit, S
     if !request.key.is_empty() {
         // Require that no key in the range was written since planning. Deleted keys then need no comparison
         // of their own.
-        compare.push(Compare {
-            key: request.key.clone(),
-            range_end: request.range_end.clone(),
-            result: CompareResult::Less,
-            target: CompareTarget::Mod(state.revision() + 1),
-        });
+        compare.push(Compare::unwritten_since(
+            request.key.clone(),
+            request.range_end.clone(),
+            state.revision(),
+        ));
         let keys = KeyRange::new(&request.key, &request.range_end);
         state.check_client_write(keys).map_err(errors::of_command)?;
         for surplus in surplus(state, keys, &wanted) {
@@ -376,12 +375,11 @@ fn txn_bytes(changes: &[pb::Change]) -> usize {
 fn rollback_txn(state: &State, request: &pb::RollbackRequest, changes: &[pb::Change]) -> Txn {
     let mut txn = Txn::default();
     txn.compare.extend(fence::comparisons(&request.fence));
-    txn.compare.push(Compare {
-        key: request.key.clone(),
-        range_end: request.range_end.clone(),
-        result: CompareResult::Less,
-        target: CompareTarget::Mod(state.revision() + 1),
-    });
+    txn.compare.push(Compare::unwritten_since(
+        request.key.clone(),
+        request.range_end.clone(),
+        state.revision(),
+    ));
     for change in changes {
         let key = change.key.clone();
         txn.compare.push(Compare::equal(

@@ -17,15 +17,12 @@ use cfgstore_common::namespace::INVITE_PREFIX;
 use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_join::{now, pb};
 use cfgstore_server_base::errors;
-use cfgstore_store::{
-    AuthCommand, AuthTxn, Caller, CheckLimits, Command, Compare, CompareResult, Outcome, State, Txn,
-    prefix_range_end,
-};
+use cfgstore_store::{AuthCommand, AuthTxn, Caller, CheckLimits, Command, Outcome, State, Txn};
 use tonic::{Response, Status};
 
 use self::records::{InvitationRecord, InvitationStage};
 use self::wording::InvitationError;
-use super::change_sets::records::{put_or_delete, require_revision};
+use super::change_sets::records::{put_or_delete, require_unwritten};
 use super::join::Join;
 use super::ready_roles::{self, ReadyRole};
 use super::sign_on::names;
@@ -116,13 +113,8 @@ fn replace_earlier(
         }
     }
 
-    // The deletion and the revocations are only right if no invitation has been written since `state`. So every key
-    // below the prefix must have a revision of at most `state.revision()`.
-    txn.compare.push(Compare {
-        range_end: prefix_range_end(INVITE_PREFIX),
-        result: CompareResult::Less,
-        ..require_revision(INVITE_PREFIX.into(), state.revision() + 1)
-    });
+    // The deletion and the revocations are only right if no invitation has been written since `state`.
+    txn.compare.push(require_unwritten(INVITE_PREFIX, state));
     Ok(())
 }
 

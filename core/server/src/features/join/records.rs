@@ -23,10 +23,7 @@ use cfgstore_common::IgnorePoison;
 use cfgstore_common::namespace::JOIN_PREFIX;
 use cfgstore_join::MissingMachine;
 use cfgstore_join::{Address, Authorities, HOST_USER_PREFIX, Kind, now, pb};
-use cfgstore_store::{
-    Caller, CheckLimits, Command, Compare, CompareResult, CompareTarget, DeleteRange, Outcome, Put, Range,
-    State, Txn, TxnOp, prefix_range_end,
-};
+use cfgstore_store::{Caller, CheckLimits, Command, Outcome, Range, State, Txn, prefix_range_end};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
@@ -34,6 +31,7 @@ use tonic::Status;
 
 use super::Join;
 use super::wording::{JoinError, TokenError};
+use crate::features::change_sets::records::{put_or_delete, require_revision, require_unwritten};
 
 const MAX_ATTEMPTS: u64 = 30;
 const MAX_BATCH_SIZE: usize = 16;
@@ -333,21 +331,12 @@ impl JoinRecords {
 
         // No record may have been written since `state`.
         let mut txn = Txn::default();
-        txn.compare.push(Compare {
-            key: JOIN_PREFIX.into(),
-            range_end: prefix_range_end(JOIN_PREFIX),
-            result: CompareResult::Less,
-            target: CompareTarget::Mod(state.revision() + 1),
-        });
+        txn.compare.push(require_unwritten(JOIN_PREFIX, state));
         for RecordChange { key, json } in changes {
             // The comparison of the range misses deletions, so each changed key is compared too.
             let revision = state.get(&key).map_or(0, |record| record.mod_revision());
-            txn.compare
-                .push(Compare::equal(key.clone(), CompareTarget::Mod(revision)));
-            txn.success.push(match json {
-                Some(json) => TxnOp::Put(Put::new(key, json.into())),
-                None => TxnOp::DeleteRange(DeleteRange::single(key)),
-            });
+            txn.compare.push(require_revision(key.clone(), revision));
+            txn.success.push(put_or_delete(key, json.map(Bytes::from)));
         }
         txn
     }

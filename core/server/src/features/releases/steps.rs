@@ -5,9 +5,8 @@
 //! step, the values move to the real keys. Each plan is one command, which only applies if the state that it has seen
 //! still holds.
 //!
-//! A change set is a reviewed proposal to change several keys. The *judge* is the leader's task that advances or
-//! withdraws a release according to the hosts' counts of failed and slow requests. A *rule of protection* says which
-//! approvals and what kind of release the keys below a prefix need.
+//! The *judge* is the leader's task that advances or withdraws a release according to the hosts' counts of failed and
+//! slow requests. A *rule of protection* says which approvals and what kind of release the keys below a prefix need.
 
 use bytes::Bytes;
 use cfgstore_common::namespace::RELEASE_PREFIX;
@@ -15,10 +14,7 @@ use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_releases::{Candidate, MAX_RELEASES, RunningStep, Share, canary_key, release_key};
 use cfgstore_server_base::errors;
-use cfgstore_store::{
-    Command, Compare, CompareResult, CompareTarget, KeyRange, Publication, State as Store, Txn, TxnOp,
-    prefix_range_end,
-};
+use cfgstore_store::{Command, Compare, KeyRange, Publication, State as Store, Txn, TxnOp, prefix_range_end};
 use pb::change_set::State;
 use pb::change_set_step::Kind;
 use prost::Message;
@@ -117,12 +113,7 @@ impl ReleasePlanner<'_> {
         )?);
 
         // The count of the running releases only holds if none starts in between.
-        compare.push(Compare {
-            key: RELEASE_PREFIX.into(),
-            range_end: prefix_range_end(RELEASE_PREFIX),
-            result: CompareResult::Less,
-            target: CompareTarget::Mod(view.state.revision() + 1),
-        });
+        compare.push(records::require_unwritten(RELEASE_PREFIX, view.state));
         Ok(compare)
     }
 

@@ -7,8 +7,7 @@
 use cfgstore_proto::cfgstore::v1::{self as pb, change_set_step::Kind};
 use cfgstore_server_base::errors;
 use cfgstore_store::{
-    Caller, Command, Compare, CompareResult, CompareTarget, Consent, KeyRange, PROTECT_PREFIX, Protection,
-    ProtectionError, Publication, State, Txn, prefix_range_end,
+    Caller, Command, Consent, KeyRange, PROTECT_PREFIX, Protection, ProtectionError, Publication, State, Txn,
 };
 use prost::Message;
 use tonic::Status;
@@ -60,12 +59,8 @@ pub fn plan_end(view: &mut ChangeSetView<'_>) -> Result<PlannedStep, Status> {
         .extend(steps::check_bases(view, "nothing was restored")?);
     // The store does not check the approvals of an end (see `end_command`). So no rule of protection may be set between
     // `check_rules` and the command.
-    txn.compare.push(Compare {
-        key: PROTECT_PREFIX.into(),
-        range_end: prefix_range_end(PROTECT_PREFIX),
-        result: CompareResult::Less,
-        target: CompareTarget::Mod(state.revision() + 1),
-    });
+    txn.compare
+        .push(records::require_unwritten(PROTECT_PREFIX, state));
     txn.success.extend(steps::write_ops(&view.differences));
 
     Ok(PlannedStep {
