@@ -149,6 +149,15 @@ impl<'a> KeyRange<'a> {
         }
     }
 
+    /// Returns whether a key of the range may begin with `prefix`.
+    pub fn overlaps_prefix(&self, prefix: &[u8]) -> bool {
+        match *self {
+            KeyRange::Single(key) => key.starts_with(prefix),
+            KeyRange::From(start) => start <= prefix || start.starts_with(prefix),
+            KeyRange::Between(start, end) => prefix < end && (start <= prefix || start.starts_with(prefix)),
+        }
+    }
+
     /// Returns whether no key can be in the range (a watch on such a range is refused).
     pub fn is_empty(&self) -> bool {
         matches!(*self, KeyRange::Between(start, end) if start >= end)

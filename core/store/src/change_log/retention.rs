@@ -75,9 +75,10 @@ impl<'a> RetentionScope<'a> {
     /// Returns whether a key of the range may be in this scope.
     fn overlaps(self, keys: &KeyRange<'_>) -> bool {
         if self.is_subtree {
-            return keys.contains(self.prefix) || overlaps(keys, &Subtree { key: self.prefix }.folder());
+            return keys.contains(self.prefix)
+                || keys.overlaps_prefix(&Subtree { key: self.prefix }.folder());
         }
-        overlaps(keys, self.prefix)
+        keys.overlaps_prefix(self.prefix)
     }
 }
 
@@ -276,15 +277,6 @@ fn common_prefix<'a>(keys: &KeyRange<'a>) -> &'a [u8] {
                     .is_some_and(|byte| u16::from(*byte) + 1 == u16::from(end[common]));
             &start[..common + usize::from(is_next)]
         }
-    }
-}
-
-/// Returns whether a key of the range may begin with the prefix.
-fn overlaps(keys: &KeyRange<'_>, prefix: &[u8]) -> bool {
-    match *keys {
-        KeyRange::Single(key) => key.starts_with(prefix),
-        KeyRange::From(start) => start <= prefix || start.starts_with(prefix),
-        KeyRange::Between(start, end) => prefix < end && (start <= prefix || start.starts_with(prefix)),
     }
 }
 

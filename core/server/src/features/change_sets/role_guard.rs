@@ -86,6 +86,6 @@ fn could_expose(command: &AuthCommand, role_after: Option<&Role>) -> bool {
 /// Returns whether a permission allows reading a record of a change set, or a candidate.
 fn reads_copies(permission: &Permission) -> bool {
     let keys = permission.keys();
-    let overlaps = |prefix: &[u8]| keys.contains(prefix) || keys.start().starts_with(prefix);
+    let overlaps = |prefix| keys.overlaps_prefix(prefix);
     permission.kind != PermissionKind::Write && (overlaps(CHANGE_PREFIX) || overlaps(CANARY_PREFIX))
 }

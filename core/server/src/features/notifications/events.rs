@@ -1,7 +1,7 @@
 //! Turns writes of the server's own keys into the events that a notification rule reports.
 //!
-//! A *notification rule* reports the changes in a range of keys. It can also select the events of *change sets*, which
-//! are reviewed proposals to change keys, and changes of *protection*, which makes a prefix require such reviews.
+//! A *notification rule* reports the changes in a range of keys. It can also select the events of change sets, and
+//! changes of protection.
 //!
 //! Both are stored in the server's own keys: each *step* of a change set, such as an approval, rewrites its record, and
 //! each protected prefix has a key. So the notifier finds these events in the store's log of changes, like the changes
@@ -111,7 +111,7 @@ fn change_set_event(state: &State, rule: &Rule, record: &Record) -> Option<Event
 
 /// Returns whether a key below `prefix` can be one of the rule's keys.
 fn overlaps(rule: &Rule, prefix: &[u8]) -> bool {
-    KeyRange::new(&rule.key, &rule.range_end).contains(prefix) || rule.key.starts_with(prefix)
+    KeyRange::new(&rule.key, &rule.range_end).overlaps_prefix(prefix)
 }
 
 fn lossy_string(bytes: &[u8]) -> String {
