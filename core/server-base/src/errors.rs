@@ -20,22 +20,21 @@ pub fn of_command(error: CommandError) -> Status {
     use CommandError as E;
     let (code, text) = match error {
         E::EmptyKey => (Code::InvalidArgument, "etcdserver: key is not provided"),
-        E::KeyTooLarge { .. } => (Code::InvalidArgument, REQUEST_TOO_LARGE),
-        E::KeyNotFound => (Code::InvalidArgument, "etcdserver: key not found"),
+        E::KeyTooLarge { .. } => (Code::InvalidArgument, EtcdError::TooLarge.text()),
+        E::KeyNotFound => (Code::InvalidArgument, EtcdError::KeyNotFound.text()),
         E::ValueProvided => (Code::InvalidArgument, "etcdserver: value is provided"),
         E::LeaseProvided => (Code::InvalidArgument, "etcdserver: lease is provided"),
-        E::LeaseNotFound { .. } => (Code::NotFound, "etcdserver: requested lease not found"),
-        E::LeaseExists { .. } => (Code::FailedPrecondition, "etcdserver: lease already exists"),
+        E::LeaseNotFound { .. } => (Code::NotFound, EtcdError::LeaseNotFound.text()),
+        E::LeaseExists { .. } => (Code::FailedPrecondition, EtcdError::LeaseExists.text()),
         E::LeaseTtlTooLarge { .. } => (Code::OutOfRange, "etcdserver: too large lease TTL"),
-        E::TooManyOps { .. } | E::TxnTooDeep { .. } => (
-            Code::InvalidArgument,
-            "etcdserver: too many operations in txn request",
-        ),
+        E::TooManyOps { .. } | E::TxnTooDeep { .. } => {
+            (Code::InvalidArgument, EtcdError::TooManyOperations.text())
+        }
         E::DuplicateKey => (
             Code::InvalidArgument,
             "etcdserver: duplicate key given in txn request",
         ),
-        E::Compacted { .. } => (Code::OutOfRange, COMPACTED),
+        E::Compacted { .. } => (Code::OutOfRange, EtcdError::Compacted.text()),
         E::FutureRevision { .. } => (
             Code::OutOfRange,
             "etcdserver: mvcc: required revision is a future revision",
@@ -75,7 +74,7 @@ pub fn of_command(error: CommandError) -> Status {
         }
         E::Auth(error) => return of_auth(error),
         E::NoSpace => return no_space(),
-        E::Corrupt => (Code::DataLoss, "etcdserver: corrupt cluster"),
+        E::Corrupt => (Code::DataLoss, EtcdError::Corrupt.text()),
         E::TooManyAlarms { .. } => return too_many_requests(),
         E::InvalidSortOption { .. } => (Code::InvalidArgument, "etcdserver: invalid sort option"),
         // This indicates a bug in the server, not a client error.
@@ -88,29 +87,38 @@ pub fn of_command(error: CommandError) -> Status {
 pub fn of_auth(error: AuthError) -> Status {
     use AuthError as E;
     let (code, text) = match error {
-        E::PermissionDenied => (Code::PermissionDenied, "permission denied"),
+        E::PermissionDenied => (Code::PermissionDenied, EtcdError::PermissionDenied.text()),
         E::ReadOnlyVariables => {
             return refusal(
                 Code::PermissionDenied,
                 cause!("{error}").hint(HOW_TO_WRITE_VARIABLES),
             );
         }
-        E::UserEmpty => (Code::InvalidArgument, "user name is empty"),
-        E::RoleEmpty => (Code::InvalidArgument, "role name is empty"),
-        E::OldRevision => (Code::InvalidArgument, "revision of auth store is old"),
-        E::RootRequired | E::InvalidRange => (Code::InvalidArgument, "invalid auth management"),
-        E::UserNotFound => (Code::FailedPrecondition, "user name not found"),
-        E::UserExists => (Code::FailedPrecondition, "user name already exists"),
-        E::RoleNotFound => (Code::FailedPrecondition, "role name not found"),
-        E::RoleExists => (Code::FailedPrecondition, "role name already exists"),
-        E::RoleNotGranted => (Code::FailedPrecondition, "role is not granted to the user"),
-        E::PermissionNotGranted => (Code::FailedPrecondition, "permission is not granted to the role"),
-        E::RootUserMissing => (Code::FailedPrecondition, "root user does not exist"),
-        E::RootRoleMissing => (Code::FailedPrecondition, "root user does not have root role"),
+        E::UserEmpty => (Code::InvalidArgument, EtcdError::NoUser.text()),
+        E::RoleEmpty => (Code::InvalidArgument, "etcdserver: role name is empty"),
+        E::OldRevision => (Code::InvalidArgument, EtcdError::OldAuthRevision.text()),
+        E::RootRequired | E::InvalidRange => (Code::InvalidArgument, "etcdserver: invalid auth management"),
+        E::UserNotFound => (Code::FailedPrecondition, EtcdError::UserNotFound.text()),
+        E::UserExists => (Code::FailedPrecondition, EtcdError::UserExists.text()),
+        E::RoleNotFound => (Code::FailedPrecondition, EtcdError::RoleNotFound.text()),
+        E::RoleExists => (Code::FailedPrecondition, EtcdError::RoleExists.text()),
+        E::RoleNotGranted => (
+            Code::FailedPrecondition,
+            "etcdserver: role is not granted to the user",
+        ),
+        E::PermissionNotGranted => (
+            Code::FailedPrecondition,
+            "etcdserver: permission is not granted to the role",
+        ),
+        E::RootUserMissing => (Code::FailedPrecondition, "etcdserver: root user does not exist"),
+        E::RootRoleMissing => (
+            Code::FailedPrecondition,
+            "etcdserver: root user does not have root role",
+        ),
         E::NotEnabled => return auth_not_enabled(),
         E::Limit { .. } => return cfgstore_error(Code::ResourceExhausted, &error),
     };
-    Status::new(code, format!("etcdserver: {text}"))
+    Status::new(code, text)
 }
 
 fn cfgstore_error(code: Code, error: &dyn std::fmt::Display) -> Status {
@@ -170,7 +178,7 @@ pub fn of_read(error: ReadError) -> Status {
         E::ShuttingDown => stopped(),
         E::Timeout { .. } => timed_out(),
         E::Lagging => stalled(),
-        E::Unavailable { .. } => Status::unavailable("etcdserver: leader changed"),
+        E::Unavailable { .. } => Status::unavailable(EtcdError::LeaderChanged.text()),
         other => unexpected(&other),
     }
 }
@@ -200,7 +208,7 @@ pub fn of_membership(error: MembershipError) -> Status {
             "etcdserver: re-configuration failed due to not enough started members",
         ),
         // etcd reports a concurrent membership change with the same error.
-        E::Unhealthy | E::Busy => (Code::Unavailable, "etcdserver: unhealthy cluster"),
+        E::Unhealthy | E::Busy => (Code::Unavailable, EtcdError::Unhealthy.text()),
         E::BadTransferee { .. } => (Code::FailedPrecondition, "etcdserver: bad leader transferee"),
         E::NoLeader => return no_leader(),
         E::NotLeader => return not_leader(),
@@ -229,31 +237,29 @@ pub fn without_code(status: Status) -> Status {
     }
 }
 
-const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 /// The reason to cancel a new watch whose id is in use.
 pub const DUPLICATE_WATCH_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
 /// The reason to cancel a new watch whose range can hold no key.
 pub const EMPTY_WATCH_RANGE: &str = "mvcc: watcher range is empty";
-const REQUEST_TOO_LARGE: &str = "etcdserver: request is too large";
 
 /// Returns etcd's error for a request above the size limit.
 pub fn too_large() -> Status {
-    Status::invalid_argument(REQUEST_TOO_LARGE)
+    Status::invalid_argument(EtcdError::TooLarge.text())
 }
 
 /// This text makes etcd's clients try another member too.
 fn stalled() -> Status {
-    ErrorCode::MemberStalled.attach(Status::unavailable("etcdserver: unhealthy cluster"))
+    ErrorCode::MemberStalled.attach(Status::unavailable(EtcdError::Unhealthy.text()))
 }
 
 /// Returns etcd's error for a write beyond the quota.
 pub fn no_space() -> Status {
-    Status::resource_exhausted("etcdserver: mvcc: database space exceeded")
+    Status::resource_exhausted(EtcdError::NoSpace.text())
 }
 
 /// Returns etcd's error for a call that the shutdown has ended.
 pub fn stopped() -> Status {
-    Status::unavailable("etcdserver: server stopped")
+    Status::unavailable(EtcdError::Stopped.text())
 }
 
 /// Returns etcd's error for a request without a key.
@@ -268,7 +274,7 @@ pub fn session_expired() -> Status {
 
 /// Returns etcd's error for a call that needs a leader while there is none.
 pub fn no_leader() -> Status {
-    Status::unavailable("etcdserver: no leader")
+    Status::unavailable(EtcdError::NoLeader.text())
 }
 
 /// Returns etcd's error for a lease that does not exist.
@@ -278,16 +284,16 @@ pub fn lease_not_found(id: i64) -> Status {
 
 /// Returns etcd's error for a call that only the leader serves.
 pub fn not_leader() -> Status {
-    Status::failed_precondition("etcdserver: not leader")
+    Status::failed_precondition(EtcdError::NotLeader.text())
 }
 
 /// Returns etcd's error for a call that only voters serve.
 pub fn not_for_learners() -> Status {
-    Status::failed_precondition("etcdserver: rpc not supported for learner")
+    Status::failed_precondition(EtcdError::NotForLearners.text())
 }
 
 pub(crate) fn timed_out() -> Status {
-    Status::unavailable("etcdserver: request timed out")
+    Status::unavailable(EtcdError::TimedOut.text())
 }
 
 /// Returns whether a proposal has ended with any variant of [`timed_out`], and so may still be committed.
@@ -301,7 +307,7 @@ pub fn is_timed_out(status: &Status) -> bool {
 
 /// Like [`timed_out`], when the required members were unreachable.
 pub fn timed_out_unconnected() -> Status {
-    Status::unavailable("etcdserver: request timed out, possibly due to connection lost")
+    Status::unavailable(EtcdError::TimedOutUnconnected.text())
 }
 
 /// Returns the error for an exceeded call timeout. The code is `Unavailable`, because a write may have been
@@ -317,7 +323,7 @@ pub fn invalid_urls() -> Status {
 
 /// Returns etcd's error for a login while authentication is off.
 pub fn auth_not_enabled() -> Status {
-    Status::failed_precondition("etcdserver: authentication is not enabled")
+    Status::failed_precondition(EtcdError::AuthNotEnabled.text())
 }
 
 /// Why a port refuses a client while authentication is off.
@@ -361,12 +367,12 @@ pub fn denied_to_anonymous() -> Status {
 
 /// Returns etcd's error for an unknown or expired token.
 pub fn invalid_token() -> Status {
-    Status::unauthenticated("etcdserver: invalid auth token")
+    Status::unauthenticated(EtcdError::InvalidToken.text())
 }
 
 /// Returns etcd's error for a wrong name or password.
 pub fn login_failed() -> Status {
-    Status::invalid_argument("etcdserver: authentication failed, invalid user ID or password")
+    Status::invalid_argument(EtcdError::LoginFailed.text())
 }
 
 /// Returns whether a call failed because of its credentials or permissions. The code cannot show that; see
@@ -400,7 +406,7 @@ pub fn read_too_slowly() -> Status {
 
 /// Returns etcd's error for a call beyond a limit on load.
 pub fn too_many_requests() -> Status {
-    Status::resource_exhausted("etcdserver: too many requests")
+    Status::resource_exhausted(EtcdError::TooManyRequests.text())
 }
 
 /// Converts an error variant that has no mapping yet. The code is `Unavailable`, because a write may have

@@ -8,6 +8,7 @@ use cfgstore_host::grpc::Call;
 use cfgstore_server_base::audit::Event;
 use cfgstore_server_base::errors;
 use cfgstore_store::{AuthCommand, AuthTxn, Caller, Command, Secret};
+use cfgstore_vocabulary::etcd::EtcdError;
 use tonic::{Code, Status};
 
 use crate::auth::{TokenKind, Verdict};
@@ -141,9 +142,7 @@ async fn verify(login: &mut AuditedLogin<'_>, password: String) -> Result<u64, S
     login.is_repeated = verdict == Verdict::WrongAgain;
     if verdict != Verdict::Right {
         return Err(match (user, hash) {
-            (Some(_), None) => {
-                Status::unknown("auth: authentication failed, password was given for no password user")
-            }
+            (Some(_), None) => Status::unknown(EtcdError::PasswordNotAllowed.text()),
             _ => errors::login_failed(),
         });
     }

@@ -11,6 +11,7 @@ use cfgstore_server_base::config::ETCD_API_VERSION;
 use cfgstore_server_base::errors;
 use cfgstore_server_base::errors::mismatch;
 use cfgstore_store::{Alarm, AlarmChange, AlarmKind, Command, Outcome, codec};
+use cfgstore_vocabulary::etcd::EtcdError;
 use pb::alarm_request::AlarmAction;
 use pb::downgrade_request::DowngradeAction;
 use tonic::{Response, Status};
@@ -93,7 +94,7 @@ impl Maintenance {
         let status = self.0.member.status();
         let mut errors = Vec::new();
         if status.leader_id.is_none() {
-            errors.push("etcdserver: no leader".to_owned());
+            errors.push(EtcdError::NoLeader.text().to_owned());
         }
         let stall = self.0.stall().map(|(code, reason)| {
             let message = format!("member {:x} is stalled: {reason}", status.member_id);
