@@ -236,7 +236,7 @@ impl Error {
     }
 
     /// Puts the cause first if it is an outage. The callers of some steps know nothing of their requests.
-    pub(crate) fn naming_outage(self) -> Error {
+    pub fn naming_outage(self) -> Error {
         if matches!(self.kind, ErrorKind::Unavailable | ErrorKind::Timeout) {
             return self.explained("the store is unreachable");
         }

@@ -222,7 +222,8 @@ pub fn replace_file(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
 
 /// Like [`replace_file`], for a file that every user can read at every moment, whatever the umask is.
 pub fn replace_public_file(path: &Path, content: &[u8]) -> io::Result<()> {
-    let mut staged = StagedFile::with_suffix(path, ".new", 0o644)?;
+    // Some files are named after an environment, whose name may end in `.new`.
+    let mut staged = StagedFile::with_suffix(path, "~", 0o644)?;
     staged.file.set_permissions(Permissions::from_mode(0o644))?;
     staged.file.write_all(content)?;
     staged.commit()

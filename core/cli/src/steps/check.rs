@@ -47,12 +47,9 @@ pub struct WriteCheck<'a> {
 
 /// Explains the failure of a read that precedes the write of `key`. The user knows nothing of that read.
 pub fn before_write_of(key: &[u8], error: Error) -> Error {
-    let error = if is_outage(&error) {
-        error.explained("the store is unreachable")
-    } else {
-        error
-    };
-    error.with_hint(&format!("nothing was written to {}", quoted_key(key)))
+    error
+        .naming_outage()
+        .with_hint(&format!("nothing was written to {}", quoted_key(key)))
 }
 
 impl<'a> WriteCheck<'a> {

@@ -165,11 +165,7 @@ impl TakeStream {
 
     /// Returns the store and the revision of the latest response.
     fn store_revision(&self) -> StoreRevision {
-        let header = self.latest.header.unwrap_or_default();
-        StoreRevision {
-            cluster_id: header.cluster_id,
-            revision: header.revision,
-        }
+        StoreRevision::from(self.latest.header)
     }
 }
 

@@ -5,13 +5,13 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
 use cfgstore_client::environment::{MAX_ENVIRONMENT_BYTES, Name};
 use cfgstore_client::trust;
-use cfgstore_os::{StagedFile, open_nonblocking};
+use cfgstore_os::open_nonblocking;
 
 use super::Purpose;
 
@@ -60,15 +60,6 @@ pub fn read_trusted(path: &Path) -> io::Result<Option<Vec<u8>>> {
     let mut bytes = Vec::new();
     file.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
     Ok(Some(bytes))
-}
-
-/// Replaces a file in one step. Every user may read it whatever the umask, because the folder or the encryption decides
-/// who gets the content.
-pub fn replace_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
-    let mut staged = StagedFile::with_suffix(path, "~", 0o644)?;
-    staged.file.set_permissions(Permissions::from_mode(0o644))?;
-    staged.file.write_all(content)?;
-    staged.commit()
 }
 
 /// Durably removes a file. A missing file is no error.

@@ -13,8 +13,8 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::host::{HostPaths, Process};
 use cfgstore_client::{Error, ErrorKind, Result, cause};
 use cfgstore_mirror::acl::{self, Grantee};
-use cfgstore_os::StagedFile;
 use cfgstore_os::data_dir::{MIRROR, PRIVATE_COPIES, SAVED};
+use cfgstore_os::{StagedFile, replace_public_file};
 
 use super::purpose::Place;
 use super::{DiskCopy, FallbackReason, Purpose, file};
@@ -249,7 +249,7 @@ fn write_for_owner(path: &Path, content: &[u8]) -> io::Result<()> {
 /// because it may have a revoked key or a redacted value.
 fn write_with_spare_room(path: &Path, content: Vec<u8>) -> io::Result<()> {
     let padded = [&content[..], &[b'\n'; PADDING_BYTES]].concat();
-    if file::replace_atomically(path, &padded).is_ok() {
+    if replace_public_file(path, &padded).is_ok() {
         return Ok(());
     }
 

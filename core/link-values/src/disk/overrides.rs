@@ -170,7 +170,7 @@ impl SealedOverrides {
     pub fn write(&self, paths: &HostPaths, environment: &Name) -> io::Result<()> {
         let path = overrides_path(paths, environment);
         as_owner_of(paths.data_dir(), || match &self.0 {
-            Some(sealed) => file::replace_atomically(&path, sealed),
+            Some(sealed) => cfgstore_os::replace_public_file(&path, sealed),
             None => file::remove_durably(&path),
         })
     }

@@ -167,11 +167,7 @@ impl Store {
             .client()
             .run(async |client| client.range_as_is(request).await)?;
 
-        let header = found.header.unwrap_or_default();
-        let newest = StoreRevision {
-            cluster_id: header.cluster_id,
-            revision: header.revision,
-        };
+        let newest = StoreRevision::from(found.header);
         // Later reads must not go back behind this response. A pinned revision is valid only in its own store.
         self.shared.require(newest);
         let at = pinned_at.unwrap_or(newest);
