@@ -124,12 +124,11 @@ impl Source {
     /// Returns the copy if [`Source::advance`] has failed because the mirror is gone, and otherwise that error.
     pub fn saved_copy_after_error(&self, error: Error, environment: &Name) -> Result<DiskCopy> {
         let is_untrusted = error.kind == ErrorKind::Denied && self.mirror_trust_error().is_some();
-        let mirror = if is_outage(&error) || is_untrusted {
-            MirrorState::Absent
-        } else {
-            MirrorState::Refusing
-        };
-        copy_if_chosen(mirror, self.saved_copy(environment))?.ok_or(error)
+        // No copy gets around a refusal, so none is read.
+        if !is_outage(&error) && !is_untrusted {
+            return Err(error);
+        }
+        copy_if_chosen(MirrorState::Absent, self.saved_copy(environment))?.ok_or(error)
     }
 
     /// Returns the reason if the mirror is not trusted. Such a mirror counts as absent, because any user can create its
