@@ -29,8 +29,8 @@ pub(crate) struct Leader {
     pub(crate) id: u64,
 }
 
-/// This member's leadership of one term. [`Member::propose_as_leader`](crate::Member::propose_as_leader) uses
-/// it to bind a command to that term.
+/// This member's leadership of one term. It binds commands to that term in
+/// [`Member::propose_in_order_as_leader`](crate::Member::propose_in_order_as_leader).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mandate(pub(crate) Leader);
 

@@ -118,7 +118,8 @@ impl Member {
     /// Commands proposed concurrently share log entries and disk syncs. Dropping the future does not withdraw
     /// the command. The first command of a level above [`FeatureLevel::BASELINE`] needs a response from every member.
     pub async fn propose(&self, caller: Caller, command: Command) -> Result<Applied, ProposeError> {
-        self.propose_one(Origin::Client, caller, command).await
+        let mut applied = self.propose_by(Origin::Client, &caller, &[command]).await?;
+        Ok(applied.pop().expect("each command has a result"))
     }
 
     /// Proposes a group of commands like [`Member::propose`], and returns the result of each.
@@ -143,23 +144,13 @@ impl Member {
     /// Returns a mandate if this member leads and a majority responds to it.
     ///
     /// A task that acts as the leader, for example to compact history, must first get the mandate, then read
-    /// the state and decide, and finally call [`Member::propose_as_leader`].
+    /// the state and decide, and finally call [`Member::propose_in_order_as_leader`].
     pub fn mandate(&self) -> Option<Mandate> {
         self.0.leadership.mandate()
     }
 
-    /// Proposes a command that is written only in the term of `mandate`. [`ProposeError::NoLeader`] means
-    /// that the command was dropped. The caller is [`Caller::internal`].
-    pub async fn propose_as_leader(
-        &self,
-        mandate: Mandate,
-        command: Command,
-    ) -> Result<Applied, ProposeError> {
-        self.propose_one(Origin::Leader(mandate.0), Caller::internal(), command)
-            .await
-    }
-
-    /// Like [`Member::propose_in_order`], but only in the term of `mandate`, as with [`Member::propose_as_leader`].
+    /// Like [`Member::propose_in_order`], but the commands are written only in the term of `mandate`.
+    /// [`ProposeError::NoLeader`] means that they were dropped.
     pub async fn propose_in_order_as_leader(
         &self,
         mandate: Mandate,
@@ -196,18 +187,6 @@ impl Member {
             return Ok(());
         }
         self.0.upgrade.all_support(level).await
-    }
-
-    async fn propose_one(
-        &self,
-        origin: Origin,
-        caller: Caller,
-        command: Command,
-    ) -> Result<Applied, ProposeError> {
-        let mut applied = self
-            .propose_by(origin, &caller, std::slice::from_ref(&command))
-            .await?;
-        Ok(applied.pop().expect("each command has a result"))
     }
 
     async fn propose_by(

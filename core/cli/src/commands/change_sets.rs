@@ -181,7 +181,7 @@ async fn schedule_change_set(
     let scheduled = match period {
         Some(period) => {
             client
-                .set_period_from(id, period, schedule.grace_ms, from_permanent)
+                .set_period(id, period, schedule.grace_ms, from_permanent)
                 .await
         }
         None => client.schedule(id, schedule).await,

@@ -121,12 +121,8 @@ impl Client {
     ///
     /// Fails with [`ErrorKind::Conflict`] if a target exists and may not be replaced, or if another client changes
     /// either side meanwhile. Beyond 126 keys, a source key that is deleted meanwhile is left out instead.
-    pub async fn transfer(&self, transfer: &Transfer) -> Result<Transferred> {
-        self.transfer_if_unchanged(transfer, i64::MAX).await
-    }
-
-    /// Like [`Client::transfer`], and also fails if either side was written after the revision `since`.
-    pub async fn transfer_if_unchanged(&self, transfer: &Transfer, since: i64) -> Result<Transferred> {
+    /// It also fails if either side was written after the revision `since`.
+    pub async fn transfer(&self, transfer: &Transfer, since: i64) -> Result<Transferred> {
         let comment = Comment::new(&transfer.comment)?;
         let TransferPlan {
             read_at,

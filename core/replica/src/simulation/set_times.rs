@@ -99,7 +99,9 @@ async fn look(member: Member, id: u64) {
             )
         }
     };
-    let _ = member.propose_as_leader(mandate, command).await;
+    let _ = member
+        .propose_in_order_as_leader(mandate, &Caller::internal(), &[command])
+        .await;
 }
 
 fn run_leaders_until(world: &mut World, id: u64, what: &str, mut is_reached: impl FnMut(&World) -> bool) {

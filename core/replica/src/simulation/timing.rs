@@ -256,7 +256,9 @@ fn a_deposed_leader_cannot_revoke_leases_or_compact() {
         wait(world, 2_900);
         let compact = Command::Compact(Compact { revision: 2 });
         let stale = begin(world, old, async move |member| {
-            member.propose_as_leader(mandate, compact).await
+            member
+                .propose_in_order_as_leader(mandate, &Caller::internal(), &[compact])
+                .await
         });
         // This write is queued behind the stale commands.
         apply(world, old, put("after", 1, 0));

@@ -1,15 +1,13 @@
 //! Describes one way in which this host runs PHP: a pool of php-fpm, another web server, or a command line.
 //!
-//! A *link* gives an environment's variables to the PHP scripts in a directory. [`PhpRuntime`] has the facts that
-//! decide whether that works: the user, the settings, and whether cfgstore's extension is loaded.
+//! [`PhpRuntime`] has the facts that decide whether a link works there: the user, the settings, and whether cfgstore's
+//! extension is loaded.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
 use cfgstore_client::{Options, Selection};
-use cfgstore_links::Link;
-use cfgstore_os::User;
 
 use super::extension::Extension;
 use super::finding::{LinkObstacle, version_obstacle};
@@ -207,12 +205,6 @@ impl PhpRuntime {
             .get(name)
             .map(String::as_str)
             .filter(|value| !value.is_empty())
-    }
-
-    /// Returns `false` if the link names its users, and this server has another one.
-    pub fn may_run(&self, link: &Link) -> bool {
-        let users = Vec::from_iter(link.users().filter_map(|(name, _)| User::id_of(name)));
-        users.is_empty() || self.user.is_none_or(|user| users.contains(&user))
     }
 }
 

@@ -50,7 +50,7 @@ pub async fn run(
     } else {
         i64::MAX
     };
-    // Plan the transaction, for the warnings and for --propose. `transfer_if_unchanged` below plans it again to write
+    // Plan the transaction, for the warnings and for --propose. `transfer` below plans it again to write
     // it.
     let txn = client.transfer_txn(&transfer).await?;
     if txn.is_empty() {
@@ -76,9 +76,7 @@ pub async fn run(
         return proposal::propose(check, &txn, &transfer.comment, output).await;
     }
 
-    let result = check
-        .write(client.transfer_if_unchanged(&transfer, unchanged_since))
-        .await?;
+    let result = check.write(client.transfer(&transfer, unchanged_since)).await?;
     // The source may have been deleted since it was read above.
     if result.keys.is_empty() {
         return report_missing_source(client, &source, arguments.prefix, output).await;

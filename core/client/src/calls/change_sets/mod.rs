@@ -258,14 +258,10 @@ impl Client {
 
     /// Schedules one's own change set with a period, also before it is approved. A new period voids earlier approvals.
     /// See [`Schedule`] for `grace_ms`.
-    pub async fn set_period(&self, id: i64, period: Period, grace_ms: u64) -> Result<ChangeSet> {
-        let from_permanent = false;
-        self.set_period_from(id, period, grace_ms, from_permanent).await
-    }
-
-    /// Like [`Client::set_period`]. With `from_permanent`, the change set also sets the fields that had their proposed
-    /// values only because of a temporary change.
-    pub async fn set_period_from(
+    ///
+    /// With `from_permanent`, the change set also sets the fields that had their proposed values only because of a
+    /// temporary change.
+    pub async fn set_period(
         &self,
         id: i64,
         period: Period,
