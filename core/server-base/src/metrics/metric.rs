@@ -71,7 +71,7 @@ impl Kind {
 
 impl Metric {
     /// Returns the name that OpenTelemetry's collector would also give the metric in Prometheus.
-    pub fn prometheus_name(&self) -> String {
+    pub(crate) fn prometheus_name(&self) -> String {
         let mut name = self.name.replace('.', "_");
         let unit = match self.unit {
             Unit::Number => "",
@@ -88,7 +88,7 @@ impl Metric {
     }
 
     /// Returns the name that Datadog's OpenMetrics check would also give the metric.
-    pub fn datadog_name(&self) -> String {
+    pub(crate) fn datadog_name(&self) -> String {
         let suffix = if self.kind == Kind::Counter { ".count" } else { "" };
         format!("{}{suffix}", self.name)
     }
