@@ -21,12 +21,20 @@ pub struct Declaration {
     /// other programs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allowed: Vec<String>,
+    /// Only in the copy of a host that holds on to its values from before a restore: the names of those variables. The
+    /// list is empty if the host cannot use the restored environment, and holds on to all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held: Option<Vec<String>>,
 }
 
 impl Declaration {
     /// Creates a declaration in the current format.
     pub fn new(allowed: Vec<String>) -> Declaration {
-        Declaration { version: 1, allowed }
+        Declaration {
+            version: 1,
+            allowed,
+            held: None,
+        }
     }
 
     /// Returns whether an entry is a declaration.

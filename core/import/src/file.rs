@@ -14,6 +14,7 @@ pub const MAX_FILE_BYTES: usize = 4 * MAX_ENVIRONMENT_BYTES;
 const MAX_FILE_LINES: usize = 2 * MAX_VARIABLES;
 /// Begins a comment with the names of secrets, which commas separate.
 const SECRETS_COMMENT_PREFIX: &str = "# cfgstore secrets: ";
+const DELETIONS_COMMENT_PREFIX: &str = "# cfgstore deleted: ";
 
 /// Returns the lines with which an export names secrets. An empty line follows the comment, so that it does not
 /// become the description of the next variable.
@@ -21,11 +22,14 @@ pub fn secrets_comment(names: &[String]) -> String {
     format!("{SECRETS_COMMENT_PREFIX}{}\n\n", names.join(","))
 }
 
-/// Returns the names in the comments that [`secrets_comment`] has written.
-fn parse_secrets_comments(text: &str) -> Vec<String> {
-    let lists = text
-        .lines()
-        .filter_map(|line| line.strip_prefix(SECRETS_COMMENT_PREFIX));
+/// Like [`secrets_comment`], for the variables that were deleted after a restored backup was taken.
+pub fn deletions_comment(names: &[String]) -> String {
+    format!("{DELETIONS_COMMENT_PREFIX}{}\n\n", names.join(","))
+}
+
+/// Returns the names in the comments that begin with `prefix`.
+fn names_in_comments(text: &str, prefix: &str) -> Vec<String> {
+    let lists = text.lines().filter_map(|line| line.strip_prefix(prefix));
     let names = lists.flat_map(|list| list.split(','));
     names.map(|name| name.trim().to_owned()).collect()
 }
@@ -69,7 +73,10 @@ impl DotenvFiles<'_> {
             self.comments.extend(comments);
         }
         let text = cfgstore_common::text::decode(bytes).map_err(|error| error.to_string())?;
-        self.marked_secrets.extend(parse_secrets_comments(&text));
+        self.marked_secrets
+            .extend(names_in_comments(&text, SECRETS_COMMENT_PREFIX));
+        self.marked_deletions
+            .extend(names_in_comments(&text, DELETIONS_COMMENT_PREFIX));
 
         // With Symfony, `.env` is committed, and has only the defaults for all machines.
         let has_defaults = source == ".env" && dialect == Dialect::Symfony;

@@ -19,7 +19,7 @@ pub use cfgstore_links::app_env::APP_ENV;
 pub use cfgstore_links::frameworks::symfony::DOTENV_DUMP;
 pub use choices::{DotenvLibrary, ImportOptions, Tool};
 pub use comments::Comments;
-pub use file::{MAX_FILE_BYTES, precedence, secrets_comment};
+pub use file::{MAX_FILE_BYTES, deletions_comment, precedence, secrets_comment};
 pub use plan::ImportPlan;
 pub use values::{Assignment, DotenvFiles, ResolvedVariable, Values};
 

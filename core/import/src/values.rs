@@ -133,6 +133,8 @@ pub struct DotenvFiles<'a> {
     pub(crate) comments: BTreeMap<String, String>,
     /// The names that an export has [marked](crate::secrets_comment) in the files.
     pub marked_secrets: BTreeSet<String>,
+    /// The names that an export has [marked](crate::deletions_comment) as deleted.
+    pub marked_deletions: BTreeSet<String>,
     /// The variables that exist before the files are read, and so outrank them.
     pub given: Values,
     /// The variables that the environment has in the store now.
@@ -152,6 +154,7 @@ impl<'a> DotenvFiles<'a> {
             lines: Vec::new(),
             comments: BTreeMap::new(),
             marked_secrets: BTreeSet::new(),
+            marked_deletions: BTreeSet::new(),
             given,
             stored,
         }

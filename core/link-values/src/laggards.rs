@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use cfgstore_common::join_abbreviated;
 use cfgstore_links::{PhpCommand, Role, frameworks};
+use cfgstore_proto::cfgstore::v1::EnvironmentUsage;
 
 use crate::processes::{Process, ProcessValues};
 use crate::{Activity, Cause, Fingerprint, Laggard, Processes, ValuesId};
 
 pub const MAX_NAME_CHARS: usize = 60;
+const MAX_HELD_NAMES_CHARS: usize = 250;
 
 /// Returns a laggard that is no process.
 pub fn new_laggard(cause: Cause, name: &str) -> Laggard {
@@ -16,6 +19,23 @@ pub fn new_laggard(cause: Cause, name: &str) -> Laggard {
         name: name.chars().take(MAX_NAME_CHARS).collect(),
         ..Laggard::default()
     }
+}
+
+/// Returns the laggard for the variables that a host holds on to since a restore. Without names, it holds on to all.
+pub fn displaced_laggard(names: &[String], revision: i64) -> Laggard {
+    Laggard {
+        name: join_abbreviated(names.iter().cloned())
+            .chars()
+            .take(MAX_HELD_NAMES_CHARS)
+            .collect(),
+        revision,
+        ..new_laggard(Cause::Displaced, "")
+    }
+}
+
+/// Returns whether a host reports that it holds on to variables since a restore.
+pub fn is_holding(usage: &EnvironmentUsage) -> bool {
+    (usage.laggards.iter()).any(|laggard| laggard.cause() == Cause::Displaced)
 }
 
 /// Returns whether a laggard ends or restarts without anybody's help.

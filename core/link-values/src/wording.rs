@@ -28,6 +28,8 @@ pub const LOST: &str = "lost";
 
 /// The cause of a warning about lines of a dotenv file that have no effect.
 pub const IGNORED_EDIT: &str = "ignored_edit";
+/// The cause of a finding about the variables that a host holds on to after a restore.
+pub const DISPLACED: &str = "displaced";
 /// The advice for a configuration cache of Laravel that its link does not know.
 pub const OWN_CACHE_ADVICE: &str = "repeat `sudo cfgctl env setup` for the site, which records that cache, and run `php artisan config:cache` after each change";
 
@@ -45,6 +47,7 @@ pub fn state_of(cause: Cause) -> &'static str {
         | Cause::Unsaved
         | Cause::OldCache
         | Cause::OldSettings
+        | Cause::Displaced
         | Cause::Release => OUTDATED,
         Cause::Other
         | Cause::Unrecorded
@@ -104,10 +107,10 @@ pub fn edit_advice(environment: &str, file: &str) -> String {
     )
 }
 
-/// Says how to import the values again that a host had before the store was restored from a backup.
+/// Names the two commands that choose between a host's values and those of a restored backup.
 pub fn displaced_advice(environment: &str) -> String {
     format!(
-        "to bring them back, run `sudo cfgctl env export {environment} --before-restore --reader laravel | sudo cfgctl env import {environment} - --reader laravel --before-restore`, with the export on that host, and the import wherever you may change the environment"
+        "to store the host's values, run `sudo cfgctl env export {environment} --before-restore --reader laravel | sudo cfgctl env import {environment} - --reader laravel --before-restore`, with the export on that host, and the import wherever you may change the environment. To accept the backup's, run `sudo cfgctl env set {environment} --variables=backup`"
     )
 }
 
@@ -277,6 +280,19 @@ fn laggard_message(laggard: &Laggard) -> String {
             "the container's commands or PHP's settings have its own {name} instead of the stored value"
         ),
         Cause::OldSettings => format!("PHP's ini files or pools have {name} from the container's start"),
+        Cause::Displaced => {
+            let revision = match laggard.revision {
+                0 => String::new(),
+                revision => format!(" of revision {revision}"),
+            };
+            if name.is_empty() {
+                format!(
+                    "the host serves all its values{revision}, because the restored store does not give it the environment or its secrets"
+                )
+            } else {
+                format!("the host serves its values{revision} instead of the restored backup's, for {name}")
+            }
+        }
         Cause::Starting => "its worker is starting".into(),
         Cause::Paused => format!("{who} is paused, and has old values"),
         Cause::Unrecorded => format!("{who} began before the link, or without this version's extension"),
@@ -327,6 +343,11 @@ fn laggard_next_step(environment: &Name, laggard: &Laggard) -> String {
         ),
         Cause::OwnVariables => OWN_VARIABLES_ADVICE,
         Cause::OldSettings => "restart the container",
+        Cause::Displaced if laggard.name.is_empty() => &format!(
+            "run `sudo cfgctl env grant {environment} --host NAME`, or `sudo cfgctl env unlock` if the master key is missing. Then, {}",
+            displaced_advice(environment.as_str())
+        ),
+        Cause::Displaced => &displaced_advice(environment.as_str()),
         Cause::Starting => "if this lasts, read the container's log",
         Cause::Paused if role == Role::Horizon => "it restarts after `php artisan horizon:continue`",
         Cause::Paused => "it restarts once SIGCONT continues it",

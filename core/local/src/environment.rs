@@ -225,6 +225,11 @@ impl Variables {
         Variables::parse(name, saved.entries(), saved.keyring())
     }
 
+    /// Returns the names that this host holds on to since a restore, as in [`Declaration::held`].
+    pub fn held(&self) -> Option<&[String]> {
+        self.declaration.held.as_deref()
+    }
+
     /// Replaces the stored values with the host's.
     pub fn overridden_by(mut self, sealed: &SealedOverrides) -> Result<Variables> {
         let overrides = sealed.open(&self.name, self.keyring.as_ref())?;

@@ -5,6 +5,7 @@ mod access;
 mod clean;
 mod explain;
 mod export;
+mod held;
 mod import;
 mod keys;
 mod links;

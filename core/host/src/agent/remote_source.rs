@@ -178,6 +178,7 @@ pub(super) async fn start(
             keys,
             reported_keys,
             is_paused: true,
+            awaits_report: false,
             earlier_connections: 0,
             follows_etcd: false,
             searched_generation: None,
@@ -235,6 +236,9 @@ struct RemoteSource {
     reported_keys: Watcher<HostKeys>,
     /// Set while the rights are unconfirmed or empty. The phase then makes no progress.
     is_paused: bool,
+    /// Set while the loaded copy is of another store than the mirror, until the members have said whether that was
+    /// restored.
+    awaits_report: bool,
     /// How often the watches before the current one were opened.
     earlier_connections: u64,
     /// Whether the last copy that this process loaded came from etcd.
@@ -351,6 +355,9 @@ impl Source for RemoteSource {
         // The agent may have moved while the watch was being opened.
         self.follow_move();
         self.report_upstream();
+        if std::mem::take(&mut mirrors.has_own_changes) {
+            self.stored.last_copy.note_full_copy();
+        }
         // The first failure was logged.
         let has_failed = self.keys.save().is_err() || self.stored.last_copy.has_failed;
         self.stored
@@ -412,9 +419,10 @@ impl RemoteSource {
                 Ok(())
             }
             Event::Keys(keys) => {
-                // A saved copy may lose its keys here, and must know whether a restore has taken them.
+                // The host may lose keys here, and must know whether a restore has taken them.
+                self.awaits_report = false;
                 if let Standing::Admitted(rights) = self.standing.get() {
-                    mirrors.saved.restore.clone_from(&rights.restore);
+                    mirrors.set_restore(rights.restore.clone());
                 }
                 self.keys.apply_report(keys, mirrors);
                 // The rights of the same report must apply first, and the next heartbeat publishes what is left.
@@ -458,6 +466,7 @@ impl RemoteSource {
                 self.phase = Phase::Following(watch);
                 self.earlier_connections = self.shared.upstream.connections.load(Relaxed);
                 self.report_upstream();
+                self.check_store_of(&copy, mirrors);
                 self.backlog.copy = Some(copy);
                 self.publish_backlog(mirrors)
             }
@@ -495,6 +504,7 @@ impl RemoteSource {
                     auth_enabled: true,
                     ..Rights::default()
                 };
+                mirrors.displaced.forget_all();
                 self.keys.apply_report(HostKeys::default(), mirrors);
                 self.set_rights(Arc::new(nothing), mirrors);
                 self.report_failure(reason.clone(), mirrors);
@@ -516,12 +526,12 @@ impl RemoteSource {
     }
 
     fn set_rights(&mut self, rights: Arc<Rights>, mirrors: &mut Mirrors) {
-        mirrors.saved.authority = if rights.readable.is_empty() {
+        mirrors.set_restore(rights.restore.clone());
+        mirrors.saved.authority = if rights.readable.is_empty() && mirrors.displaced.lent().is_empty() {
             RightsSource::Refusal
         } else {
             RightsSource::Members
         };
-        mirrors.saved.restore.clone_from(&rights.restore);
         mirrors.set_rights(&rights, true);
         if rights.readable.is_empty() && mirrors.main.current().is_none() {
             // Readers should be refused instead of waiting for a first copy.
@@ -550,6 +560,18 @@ impl RemoteSource {
             self.reload();
         }
         self.rights = rights;
+    }
+
+    /// Asks for the rights again if they may be those of the store that `copy` replaces. Rights and values come on
+    /// separate streams, and the host must hear of a restore before it publishes the backup's variables.
+    fn check_store_of(&mut self, copy: &Loaded, mirrors: &Mirrors) {
+        let shown = mirrors.main.current().map_or(0, |shown| shown.cluster_id());
+        let restored = mirrors.displaced.restore().map(|restore| restore.cluster_id);
+        let is_unexpected = shown != 0 && shown != copy.cluster_id && restored != Some(copy.cluster_id);
+        self.awaits_report = is_unexpected && !copy.is_etcd;
+        if self.awaits_report {
+            mirrors.host.rules.ask_for_rights_again();
+        }
     }
 
     fn follow_move(&mut self) {
@@ -586,7 +608,7 @@ impl RemoteSource {
     /// Publishes the backlog, unless the writer is backing off. If publishing fails, the backlog is kept so
     /// that it need not be fetched again. An error is the reason why the store must be loaded again.
     fn publish_backlog(&mut self, mirrors: &mut Mirrors) -> Result<(), String> {
-        if !mirrors.main.may_try() || self.keys.must_wait_for_key(&self.backlog) {
+        if !mirrors.main.may_try() || self.awaits_report || self.keys.must_wait_for_key(&self.backlog) {
             return Ok(());
         }
         let copy = self.backlog.copy.as_ref();

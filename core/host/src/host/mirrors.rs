@@ -18,24 +18,27 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
+use cfgstore_client::environment::Name;
+use cfgstore_common::prefix_range_end;
 use cfgstore_link_values::disk::SavedFolder;
 use cfgstore_mirror::releases::HostSteps;
 use cfgstore_mirror::{Change, Entry, KeyRanges, Origin, PublishError, Publisher, Reader, boot_ms};
 use cfgstore_proto::cfgstore::v1::{EnvironmentKeys, HostKeys, ReadableRange, Restore};
-use cfgstore_store::WebRole;
+use cfgstore_store::{SiteRole, WebRole};
 use tokio::task::JoinHandle;
 
 use super::applied_rights::AppliedRights;
+use super::displaced::{DisplacedCopies, Replacement, key_of};
 use super::metrics::HostMetrics;
 use super::mirror_writer::MirrorWriter;
 use super::rule::{Rule, confirmed_name};
-use super::saved::SavedCopies;
+use super::saved::{RightsSource, SavedCopies};
 use super::shared::SharedHost;
 use super::state::{MirrorState, SiteStatus};
 use super::{usage_scan, web_keys};
 
 /// What the readers of a host may read. By default, that is nothing.
-#[derive(Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Rights {
     /// Whether no member has ever answered this host, so that these rights are a guess.
     pub is_assumed: bool,
@@ -112,6 +115,24 @@ pub(crate) fn key_ranges(ranges: Vec<ReadableRange>) -> KeyRanges {
     KeyRanges::from_pairs(ranges.into_iter().map(|range| (range.key, range.range_end)))
 }
 
+/// Adds the folders of some environments to `ranges`.
+fn with_folders<'a>(ranges: &KeyRanges, environments: impl IntoIterator<Item = &'a Name>) -> KeyRanges {
+    let pairs = ranges.pairs().map(|(key, end)| (key.to_vec(), end.to_vec()));
+    let folders = environments.into_iter().map(|name| {
+        let folder = name.folder().into_bytes();
+        let end = prefix_range_end(&folder).to_vec();
+        (folder, end)
+    });
+    KeyRanges::from_pairs(pairs.chain(folders))
+}
+
+/// Returns whether a site of a rule's user is linked to an environment.
+fn has_site_of(rule: &Rule, environment: &str) -> bool {
+    let roles = rule.site_roles();
+    let mut sites = roles.iter().filter_map(|role| SiteRole::parse(role));
+    sites.any(|site| site.environment == environment)
+}
+
 /// The write side of all mirrors. The mirror thread owns it, and [lends](super::lender) it while it waits.
 pub struct Mirrors {
     /// The mirror with every key that the host may read.
@@ -122,6 +143,12 @@ pub struct Mirrors {
     pub metrics: Arc<HostMetrics>,
     /// The copies of linked environments on disk.
     pub saved: SavedCopies,
+    /// The variables that the host holds on to after a restore.
+    pub displaced: DisplacedCopies,
+    /// Whether the mirrors have got changes that the store has not made, since the source last reset this.
+    pub(crate) has_own_changes: bool,
+    /// The last rights of the store, and the environments that were [lent](DisplacedCopies::lent) with them.
+    last_rights: Option<(Rights, Vec<Name>)>,
     /// The rights and keys that a member has given to the mirrors. `None` while no value may be published.
     pub applied_rights: Option<AppliedRights>,
     /// The last scan of the host's processes.
@@ -249,6 +276,9 @@ impl Mirrors {
             host: host.clone(),
             site_error: None,
             saved: SavedCopies::new(host),
+            displaced: DisplacedCopies::load(host),
+            has_own_changes: false,
+            last_rights: None,
             applied_rights: None,
             usage_scan: None,
             has_unsaved_rights: false,
@@ -315,9 +345,28 @@ impl Mirrors {
         self.main.share_with_group(is_shared);
     }
 
+    /// Takes the news of the store's last restore. It must come before that store's rights, keys and values.
+    pub fn set_restore(&mut self, restore: Option<Restore>) {
+        self.displaced.set_restore(restore, &self.main);
+    }
+
+    /// Applies the last keys and rights again, if other environments are lent now.
+    fn follow_lent(&mut self) {
+        let lent = self.displaced.lent();
+        let outdated = self.last_rights.take_if(|(_, applied)| *applied != lent);
+        let (Some((rights, _)), Some(group_may_read)) = (outdated, self.group_may_read) else {
+            return;
+        };
+        if let Some(keys) = self.displaced.keys().cloned() {
+            self.offer_keys(&keys);
+        }
+        self.set_rights(&rights, group_may_read);
+    }
+
     /// Takes from each mirror what its readers may no longer read, and extends the mirrors of the rules. The
     /// main mirror grows only with the next full copy.
     pub fn set_rights(&mut self, rights: &Rights, group_may_read: bool) {
+        let lent = self.displaced.lent();
         let mut named = self.rules.iter().flat_map(|it| &it.rule.roles);
         let missing = named.find(|it| rights.auth_enabled && !rights.roles.contains_key(*it));
         let missing = missing.map(|role| format!("{role:.200}")).unwrap_or_default();
@@ -335,6 +384,12 @@ impl Mirrors {
             let keys = Vec::from_iter(roles.map(|role| rights.keys_of(role)));
             let readable =
                 KeyRanges::from_pairs(keys.iter().flat_map(KeyRanges::pairs)).intersection(&rights.readable);
+            let own_lent = Vec::from_iter(
+                lent.iter()
+                    .filter(|name| has_site_of(&mirror.rule, name.as_str())),
+            );
+            let refusal = refusal.filter(|_| own_lent.is_empty());
+            let readable = with_folders(&readable, own_lent);
             if mirror.readable.as_ref() != Some(&readable) {
                 mirror.writer.limit_to(&readable);
                 mirror.readable = Some(readable);
@@ -344,7 +399,9 @@ impl Mirrors {
                 .writer
                 .update_state(|state| state.refusal.clone_from(&refusal));
         }
-        self.main.limit_to(&rights.readable);
+        self.main.limit_to(&with_folders(&rights.readable, &lent));
+        self.displaced.set_readable(&rights.readable);
+        self.last_rights = Some((rights.clone(), lent));
         // Readers that lose the main mirror to a new rule must find that rule's mirror filled.
         self.sync_rules();
         self.group_may_read = Some(group_may_read);
@@ -355,6 +412,7 @@ impl Mirrors {
 
     /// Gives the readers of each mirror their data keys.
     pub fn offer_keys(&mut self, keys: &HostKeys) {
+        self.displaced.set_keys(keys);
         self.offer_with(keys, MirrorWriter::offer_keys);
     }
 
@@ -373,6 +431,8 @@ impl Mirrors {
     }
 
     fn offer_with(&mut self, keys: &HostKeys, offer: impl Fn(&mut MirrorWriter, Vec<(String, String)>)) {
+        let keys = &self.displaced.with_own_keys(keys);
+        let lent = self.displaced.lent();
         let give = |writer: &mut MirrorWriter, is_offered: &dyn Fn(&EnvironmentKeys) -> bool| {
             let granted = keys.environments.iter().filter(|it| is_offered(it));
             let (locked, held): (Vec<_>, Vec<_>) = granted
@@ -383,7 +443,11 @@ impl Mirrors {
         };
         for RuleMirror { rule, writer, .. } in &mut self.rules {
             let roles = rule.all_roles();
-            give(writer, &|it| roles.iter().any(|role| it.roles.contains(role)));
+            give(writer, &|keys| {
+                let is_lent = lent.iter().any(|name| name.as_str() == keys.environment);
+                roles.iter().any(|role| keys.roles.contains(role))
+                    || (is_lent && keys.without_rule && has_site_of(rule, &keys.environment))
+            });
         }
         give(&mut self.main, &|it| it.without_rule);
         self.has_unsaved_rights = true;
@@ -404,13 +468,24 @@ impl Mirrors {
     pub(crate) fn publish_full(&mut self, origin: Origin, ranges: &KeyRanges, entries: &[Entry<'_>]) -> bool {
         let began = Instant::now();
         self.metrics.known_revision.store(origin.revision, Relaxed);
+        let shown = self.main.current().map(|current| &**current);
+        let replacements = self
+            .displaced
+            .replace_in_full_copy(origin, ranges, entries, shown);
+        let ranges = &with_folders(ranges, &self.displaced.lent());
         let steps = HostSteps::new(
             &self.host.layout.release_host,
             origin.cluster_id,
             entries.iter().copied(),
         );
         let publish = |writer: &mut MirrorWriter, ranges: &KeyRanges| {
-            let entries = entries.iter().filter_map(|entry| steps.entry(*entry));
+            let of_store = entries
+                .iter()
+                .filter(|entry| !is_replaced(&replacements, entry.key));
+            let served = replacements
+                .iter()
+                .flat_map(|replacement| replacement.served.entries());
+            let entries = of_store.filter_map(|entry| steps.entry(*entry)).chain(served);
             writer.publish(|publisher| publisher.publish_ranges(origin, ranges, entries))
         };
         for mirror in &mut self.rules {
@@ -427,6 +502,9 @@ impl Mirrors {
             }
         }
         let is_published = publish(&mut self.main, ranges);
+        if is_published {
+            self.displaced.note_published();
+        }
         self.metrics.record_publish(began.elapsed());
         self.metrics
             .reloads
@@ -446,11 +524,23 @@ impl Mirrors {
             self.main.progress().get().cluster_id,
             puts,
         );
-        let changes = &Vec::from_iter(changes.iter().map(|change| steps.change(*change)));
+        let shown = self.main.current().map(|current| &**current);
+        let replacements = self.displaced.replace_in_changes(revision, changes, shown);
+        self.has_own_changes |= !replacements.is_empty();
+        let of_store = changes
+            .iter()
+            .filter(|change| !is_replaced(&replacements, key_of(change)));
+        let own = replacements
+            .iter()
+            .flat_map(|replacement| replacement.changes(revision));
+        let changes = &Vec::from_iter(of_store.map(|change| steps.change(*change)).chain(own));
         for mirror in self.rules.iter_mut().filter(|mirror| mirror.is_synced) {
             mirror.is_synced = mirror.writer.publish_changes(revision, changes);
         }
         let is_published = self.main.publish_changes(revision, changes);
+        if is_published {
+            self.displaced.note_published();
+        }
         self.metrics.record_publish(began.elapsed());
         is_published
     }
@@ -490,6 +580,7 @@ impl Mirrors {
             self.share_with_group(may_read);
         }
         let is_current = is_current && !self.main.is_failing();
+        self.follow_displaced(is_current);
         if is_current {
             self.metrics.confirmed_boot_ms.store(boot_ms(), Relaxed);
         }
@@ -506,6 +597,23 @@ impl Mirrors {
         self.main.heartbeat(is_current)
     }
 
+    /// Applies what has changed about the held variables without a write of one, such as their release.
+    fn follow_displaced(&mut self, is_current: bool) {
+        let has_fresh_rights = matches!(
+            self.saved.authority,
+            RightsSource::Members | RightsSource::Refusal
+        );
+        self.displaced.tidy(is_current || has_fresh_rights);
+        if is_current
+            && self.displaced.is_outdated()
+            && let Some(revision) = self.main.current().map(|current| current.revision())
+        {
+            self.publish_changes(revision, &[]);
+            self.displaced.tidy(is_current);
+        }
+        self.follow_lent();
+    }
+
     /// Makes the saved copies follow the mirrors, in the background.
     pub fn save(&mut self, is_current: bool) {
         self.has_unsaved_rights = false;
@@ -515,7 +623,9 @@ impl Mirrors {
                 SavedFolder::for_container_server(&self.host.layout.paths),
                 Some(&self.main),
             );
-            return self.saved.update_from_mirrors([private].into_iter(), is_current);
+            return self
+                .saved
+                .update_from_mirrors([private].into_iter(), is_current, &self.displaced);
         }
 
         let of_rules = self.host.rules.with_sites().into_iter().map(|rule| {
@@ -529,7 +639,8 @@ impl Mirrors {
             SavedFolder::of_mirror(&self.host.layout.paths.mirror_link()),
             Some(&self.main),
         );
-        self.saved.update_from_mirrors(of_rules.chain([main]), is_current);
+        self.saved
+            .update_from_mirrors(of_rules.chain([main]), is_current, &self.displaced);
     }
 
     /// Compares the host's processes with the mirror, in the background, unless the last scan still runs.
@@ -555,6 +666,14 @@ impl Mirrors {
         self.main.close();
         self.saved.close();
     }
+}
+
+/// Returns whether the mirrors get a key from one of the `replacements`, and not from the store.
+#[inline]
+fn is_replaced(replacements: &[Replacement], key: &[u8]) -> bool {
+    replacements
+        .iter()
+        .any(|replacement| replacement.served.contains(key))
 }
 
 /// Returns when a server last confirmed that a mirror is current, in milliseconds since the boot, so that a restart

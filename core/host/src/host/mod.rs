@@ -11,6 +11,7 @@
 //! - [`releases`] converts the steps of releases for this host, and counts its requests in them.
 //! - [`last_copy`] saves an agent's mirror to disk, so that the host can start without the members.
 //! - [`saved`] keeps the linked environments on disk, so that their sites work without the server.
+//! - [`displaced`] keeps the host's programs on their variables when an older backup is restored.
 //! - [`usage_scan`] finds the processes that lack the stored values of an environment, and [`usage`] keeps the result.
 //! - [`hold`] serves the streams that tie a lock to the lifetime of a client process, and [`handover`] records
 //!   those locks for the next server.
@@ -20,6 +21,7 @@
 
 pub mod applied_rights;
 mod decryption;
+pub mod displaced;
 pub mod guard;
 pub mod handover;
 pub mod hold;

@@ -43,6 +43,11 @@ pub struct Rules {
 }
 
 impl Rules {
+    /// Makes an agent open its stream of rights again, as it does when the users of sites change.
+    pub(crate) fn ask_for_rights_again(&self) {
+        self.sites.changes.send_replace(());
+    }
+
     /// Parses the rules of the flags and those in the data directory, which also apply after an autostart.
     pub fn load(config: &HostConfig) -> Result<Rules, StartError> {
         let (flags, paths) = (&config.local_access, config.paths());

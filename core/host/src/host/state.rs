@@ -40,6 +40,8 @@ pub struct HostState {
     pub overrides: Vec<HostOverride>,
     /// The environments whose keys the host offers to any of its programs. `None` until the grants are known.
     pub(crate) offered_keys: Option<Arc<BTreeSet<String>>>,
+    /// The displaced copies from which the mirrors show any variable.
+    pub(crate) held: BTreeMap<Name, Arc<DiskCopy>>,
 
     // The mirror thread of an agent.
     /// The rights that the mirrors follow, unless no member has ever responded.
@@ -52,8 +54,6 @@ pub struct HostState {
     // The thread that saves the linked environments.
     /// The digests of each environment's saved copies.
     pub(crate) saved_digests: Arc<BTreeMap<Name, BTreeSet<u64>>>,
-    /// The values that a restore from a backup has replaced, for each environment in which the store still lacks some.
-    pub(crate) displaced: BTreeMap<Name, Arc<DiskCopy>>,
     /// Whether the last attempt to save the linked environments has failed.
     pub(crate) fails_to_save_copies: bool,
 

@@ -13,10 +13,9 @@ use std::time::{Duration, Instant};
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::is_managed;
-use cfgstore_common::join_abbreviated;
-use cfgstore_link_values::disk::{DiskCopy, SealedOverrides, digest};
+use cfgstore_link_values::disk::{SealedOverrides, digest};
 use cfgstore_link_values::{
-    Cause, EnvironmentTag, Fingerprint, Laggard, Processes, Remark, RemarkKind, UsageRecord, UsageSnapshot,
+    Cause, EnvironmentTag, Fingerprint, Laggard, Processes, UsageRecord, UsageSnapshot, displaced_laggard,
     new_laggard,
 };
 use cfgstore_links::Link;
@@ -122,11 +121,11 @@ fn scan(host: &SharedHost, mirrors: MirrorSnapshots) -> ScanResult {
                 ..EnvironmentUsage::default()
             },
         };
-        // Put the remark about a restore first, because a report has room for only the first few.
-        if let Some(name) = &name
-            && let Some(displaced) = state.displaced.get(name)
-        {
-            usage.remarks.insert(0, restore_remark(displaced));
+        // This comes first, because a report has room for only the first few.
+        if let Some(held) = name.as_ref().and_then(|name| state.held.get(name)) {
+            usage
+                .laggards
+                .insert(0, displaced_laggard(&held.held_names(), held.revision));
         }
         ScannedEnvironment { name, usage }
     };
@@ -153,18 +152,6 @@ fn read_values(
     ));
     host.state.update(|state| state.scanned_values = values.clone());
     values
-}
-
-/// Names the variables whose values a restore has taken from the store.
-fn restore_remark(displaced: &DiskCopy) -> Remark {
-    let remaining_ms = displaced.until_unix_ms.saturating_sub(cfgstore_os::now_unix_ms());
-    Remark {
-        kind: RemarkKind::Displaced.into(),
-        name: join_abbreviated(displaced.missing.iter().cloned()),
-        detail: displaced.revision.to_string(),
-        remaining_secs: (remaining_ms / 1_000).try_into().unwrap_or(u32::MAX),
-        ..Remark::default()
-    }
 }
 
 /// One scan's observations of the host's sites and processes.
@@ -213,8 +200,8 @@ fn survey_processes(host: &SharedHost) -> UsageSnapshot {
     survey
 }
 
-/// Returns the environments that a link names or a process uses, by the hashes of their names. A process records only
-/// that hash, so a name may be unknown.
+/// Returns the environments that a link names, a process uses or the host holds on to, by the hashes of their names. A
+/// process records only that hash, so a name may be unknown.
 fn used_environments<'a>(
     host: &SharedHost,
     linked: impl Iterator<Item = &'a Name>,
@@ -226,6 +213,7 @@ fn used_environments<'a>(
     // Forget the remembered environments of pools whose encryption keys the host no longer gets.
     pool_environments.retain(|name| !state.lacks_keys(name));
     let mut used = BTreeMap::from_iter(linked.map(tagged).chain(pool_environments.iter().map(tagged)));
+    used.extend(state.held.keys().map(tagged));
 
     // For any other tag that a process uses, look for the name among the environments whose keys the host gets.
     let unnamed = Vec::from_iter(processes.tags().into_iter().filter(|tag| !used.contains_key(tag)));

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cfgstore_client::environment::{Declaration, Name, Stored, Text};
+use cfgstore_client::environment::{Declaration, Name, Problem, Stored, Text};
 use cfgstore_client::seal::{Keyring, managed_id};
 use cfgstore_client::{Error, ErrorKind};
-use cfgstore_mirror::{ReadError, Snapshot};
+use cfgstore_mirror::{Entry, ReadError, Snapshot};
 use serde::{Deserialize, Serialize};
 
 use super::Purpose;
@@ -26,7 +26,7 @@ pub struct DiskCopy {
     /// The [`digest`] of the values in the mirror.
     pub digest: u64,
     /// Why programs must use this copy even though the mirror is up to date. It is normally `None`, and an up-to-date
-    /// mirror then takes precedence.
+    /// mirror then takes precedence. A displaced copy has a reason until the host can use the restored environment.
     pub stands_in: Option<FallbackReason>,
     /// The keys that decrypt the secrets, as the mirror offers them. It is empty if this host was not granted them.
     pub keys: String,
@@ -36,10 +36,9 @@ pub struct DiskCopy {
     /// The revision at which each entry was last written. It is empty in a copy that was read from a file.
     pub(super) mod_revisions: BTreeMap<String, i64>,
 
-    /// In a displaced copy, the time at which the server removes it.
+    /// In a displaced copy, the time at which the server removes it. A held one has the highest number.
     pub until_unix_ms: u64,
-    /// In a displaced copy, the names of the variables that may still need an import. A name leaves this set once the
-    /// store has the displaced value again, or somebody has written the variable since the restore.
+    /// In a displaced copy, the names of the variables that differ from the backup's, and that nobody has written since.
     pub missing: BTreeSet<String>,
 
     /// In an exported copy, the time of the export.
@@ -60,6 +59,7 @@ pub enum FallbackReason {
 }
 
 /// A decrypted variable.
+#[derive(Clone, PartialEq, Eq)]
 pub struct PlainVariable {
     /// Its value, with unresolved references.
     pub text: Text,
@@ -110,19 +110,32 @@ impl DiskCopy {
             return Ok(None);
         }
 
-        let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
         let found: Vec<_> = snapshot.iter_prefix(&folder).collect::<Result<_, _>>()?;
-        let entries = found.iter().map(|entry| (text(entry.key), text(entry.value)));
-        let mod_revisions = found.iter().map(|entry| (text(entry.key), entry.mod_revision));
         Ok(Some(DiskCopy {
             cluster_id: snapshot.cluster_id(),
             revision: snapshot.revision(),
             digest: digest(snapshot, &folder)?,
-            keys,
-            entries: entries.collect(),
-            mod_revisions: mod_revisions.collect(),
-            ..DiskCopy::empty(purpose, environment)
+            ..DiskCopy::from_entries(purpose, environment, found.into_iter(), keys)
         }))
+    }
+
+    /// Copies the entries below an environment's folder. The caller sets the store and the revision.
+    pub fn from_entries<'a>(
+        purpose: Purpose,
+        environment: &Name,
+        entries: impl Iterator<Item = Entry<'a>>,
+        keys: String,
+    ) -> DiskCopy {
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let mut copy = DiskCopy {
+            keys,
+            ..DiskCopy::empty(purpose, environment)
+        };
+        for entry in entries {
+            copy.entries.insert(text(entry.key), text(entry.value));
+            copy.mod_revisions.insert(text(entry.key), entry.mod_revision);
+        }
+        copy
     }
 
     /// Makes a copy of decrypted variables, with the secrets under a new key. The caller sets its store and revision.
@@ -134,30 +147,38 @@ impl DiskCopy {
     ) -> Result<DiskCopy, Error> {
         let mut copy = DiskCopy::empty(purpose, environment);
         copy.entries.insert(environment.folder(), declaration);
-        copy.store_under_new_key(variables)?;
+        copy.store_under_new_key(variables, 0)?;
         Ok(copy)
     }
 
-    /// Stores variables, and replaces the copy's keys with a new one. So `variables` must include all of its secrets.
+    /// Stores variables, and replaces the copy's keys with a new one, whose id has `key_number`. So `variables` must
+    /// include all of its secrets.
     pub(super) fn store_under_new_key(
         &mut self,
         variables: BTreeMap<String, PlainVariable>,
+        key_number: u64,
     ) -> Result<(), Error> {
-        // A keyring needs an id for its key, so it gets the id with the number 0.
-        let keyring = Keyring::generate(&managed_id(0), Vec::new())
+        let keyring = Keyring::generate(&managed_id(key_number), Vec::new())
             .map_err(|reason| Error::new(ErrorKind::Internal, reason))?;
         self.keys = keyring.to_line().to_string();
+        (variables.into_iter()).try_for_each(|(name, variable)| self.set_variable(&name, Some(variable)))
+    }
 
-        for (name, PlainVariable { text, is_secret }) in variables {
-            let store_key = self.environment.key(&name);
-            let stored = if is_secret {
-                Stored::seal(store_key.as_bytes(), text, &keyring)?
-            } else {
-                Stored::Plain(text)
-            };
-            let encoded = String::from_utf8_lossy(&stored.encode()).into_owned();
-            self.entries.insert(store_key, encoded);
-        }
+    /// Stores a variable under the copy's own key, or deletes it.
+    pub(super) fn set_variable(&mut self, name: &str, variable: Option<PlainVariable>) -> Result<(), Error> {
+        let store_key = self.environment.key(name);
+        let Some(PlainVariable { text, is_secret }) = variable else {
+            self.entries.remove(&store_key);
+            return Ok(());
+        };
+        let stored = if is_secret {
+            let keyring = self.keyring().ok_or_else(|| Problem::NoKey.of(name))?;
+            Stored::seal(store_key.as_bytes(), text, &keyring)?
+        } else {
+            Stored::Plain(text)
+        };
+        let encoded = String::from_utf8_lossy(&stored.encode()).into_owned();
+        self.entries.insert(store_key, encoded);
         Ok(())
     }
 

@@ -4,6 +4,7 @@
 //! has one copy of each environment. The files of other purposes may lie [beside](Place::Beside) it.
 
 use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
@@ -141,6 +142,12 @@ impl SavedFolder {
             .map_err(|reason| io::Error::new(io::ErrorKind::InvalidData, reason))
     }
 
+    /// Returns whether an environment has a file for one purpose.
+    pub fn has_file(&self, purpose: Purpose, environment: &Name) -> bool {
+        self.file_path(purpose, environment)
+            .is_ok_and(|path| path.exists())
+    }
+
     /// Like [`SavedFolder::read_file`] for the folder's own purpose, with an error for users.
     pub fn read(&self, environment: &Name) -> Result<Option<DiskCopy>> {
         self.read_file(self.purpose, environment).map_err(|error| {
@@ -212,17 +219,26 @@ impl SavedFolder {
 
     /// Removes an environment's copy for one purpose.
     pub fn remove_file(&self, purpose: Purpose, environment: &Name) -> io::Result<()> {
-        file::remove_durably(&self.file_path(purpose, environment)?)
+        let path = self.file_path(purpose, environment)?;
+        if purpose != self.purpose {
+            // A crash may have left the temporary file of a write, which `retain` does not remove.
+            let mut temporary = path.clone().into_os_string();
+            temporary.push("~");
+            let _ = fs::remove_file(temporary);
+        }
+        file::remove_durably(&path)
     }
 
-    /// Keeps the files of the environments that `should_keep` accepts, and removes all others, including the temporary
-    /// files of interrupted writes.
+    /// Keeps the copies of the environments that `should_keep` accepts, and removes all other files, including the
+    /// temporary ones of interrupted writes. It leaves alone what lies beside the copies, which another thread writes.
     pub fn retain(&self, should_keep: impl Fn(&Name) -> bool) -> io::Result<()> {
-        let entries = readable_entries(&self.path);
-        entries
-            .filter(|entry| {
-                !file::environment_of_any_file(&entry.file_name()).is_some_and(|name| should_keep(&name))
-            })
+        let is_kept = |name: &OsStr| {
+            let mut suffixes = Purpose::ALL.into_iter().filter_map(Purpose::suffix);
+            suffixes.any(|suffix| name.to_string_lossy().contains(suffix))
+                || file::parse_file_name(name).is_some_and(|name| should_keep(&name))
+        };
+        readable_entries(&self.path)
+            .filter(|entry| !is_kept(&entry.file_name()))
             .try_for_each(|entry| file::remove_durably(&entry.path()))
     }
 

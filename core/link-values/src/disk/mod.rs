@@ -6,7 +6,7 @@
 //! saved/mirror/shop+prod               for the readers of the main mirror
 //! saved/mirror-of-user-33/shop+prod    for those of the mirror with this link
 //! private-copies/mirror/shop+prod      in a container, only for its server
-//! */*/shop+prod@before-restore         beside each of these, only for the server's user
+//! */*/shop+prod@before-restore         beside the main one, only for the server's user
 //! overrides/shop+prod                  for whoever has the environment's keys
 //! ```
 //!
@@ -27,7 +27,7 @@ pub mod survival;
 mod tests;
 
 pub use copy::{DiskCopy, FallbackReason, PlainVariable, digest};
-pub use displaced::DISPLACED_RETENTION_DAYS;
+pub use displaced::{DISPLACED_RETENTION_DAYS, RestoredEnvironment};
 pub use folder::{AllowedReaders, SavedFolder};
 pub use overrides::{Overrides, SealedOverrides};
 pub use purpose::Purpose;

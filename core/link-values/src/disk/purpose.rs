@@ -12,7 +12,7 @@ pub enum Purpose {
     Saved,
     /// The server of a container keeps it, only to find the values that a restore displaces. No program reads it.
     Private,
-    /// It has the values from before a restore, so that an administrator can import them again.
+    /// It has the values from before a restore, which the host holds on to, and an administrator can import again.
     Displaced,
     /// An administrator has exported it, so that a new container can start during an outage.
     Exported,

@@ -2,8 +2,7 @@
 //!
 //! Usually a copy just follows its mirror. It is kept if the mirror has older data or none, as after a power cut or the
 //! loss of the store, because the sites would otherwise lose their last values. It is removed when its readers lose
-//! their rights. If a restore from a backup replaces it, its values may be the only ones from after that backup, and so
-//! become a [displaced](super::Purpose::Displaced) copy.
+//! their rights.
 //!
 //! A restore gives the store a new cluster id, and the stores that its backups came from are its *ancestors*.
 
@@ -12,7 +11,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use cfgstore_proto::cfgstore::v1::{Restore, RestoredBackup};
+use cfgstore_proto::cfgstore::v1::Restore;
 
 use super::{DiskCopy, FallbackReason};
 
@@ -79,21 +78,6 @@ pub struct Survival {
     pub next: Option<Arc<DiskCopy>>,
     /// Whether that is the old copy, which stays although the mirror may differ.
     pub keeps_old: bool,
-    /// Whether the old copy's values must first become a displaced copy.
-    pub displaces_old: bool,
-    /// Whether a displaced copy, new or earlier, may stay.
-    pub retention: Retention,
-}
-
-/// Which displaced copies the readers of a folder may still have.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Retention {
-    /// Any.
-    All,
-    /// Only one without secrets.
-    WithoutSecrets,
-    /// None at all.
-    Nothing,
 }
 
 /// Decides which copies of an environment survive.
@@ -105,15 +89,7 @@ pub fn choose_survivor(facts: &SurvivalFacts<'_>) -> Survival {
         _ => kept,
     };
     let next = next.map(|copy| facts.with_ancestors(copy));
-
-    Survival {
-        keeps_old,
-        displaces_old: facts
-            .old
-            .is_some_and(|old| facts.loses_values(old, next.as_deref())),
-        retention: facts.retention(next.as_deref()),
-        next,
-    }
+    Survival { next, keeps_old }
 }
 
 impl SurvivalFacts<'_> {
@@ -206,92 +182,5 @@ impl SurvivalFacts<'_> {
             Arc::make_mut(&mut copy).ancestors = ancestors;
         }
         copy
-    }
-
-    /// Returns whether `next` takes the place of an old copy whose values may be newer than the restored backup.
-    fn loses_values(&self, old: &DiskCopy, next: Option<&DiskCopy>) -> bool {
-        if !self.is_from_before_restore(old) || !self.is_related(old) {
-            return false;
-        }
-        // If a backup is at least as new as the copy, as when the host was down at the time, the copy has nothing to
-        // lose.
-        let has_its_values =
-            |backup: &RestoredBackup| old.is_not_newer_than(backup.cluster_id, backup.revision);
-        if self.backups().iter().any(has_its_values) {
-            return false;
-        }
-
-        // The old values are lost if the copy is removed, or replaced with one from another store. They are also lost
-        // if it becomes unusable: an agent gets the restored store's encryption keys before its values, and those keys
-        // may not decrypt the old secrets.
-        next.is_none_or(|next| next.cluster_id != old.cluster_id || !next.is_usable()) && old.is_usable()
-    }
-
-    /// Returns whether a copy comes from an ancestor of the restored store, or from another restore of one. Otherwise
-    /// it is from an unrelated store, which the host has left.
-    fn is_related(&self, copy: &DiskCopy) -> bool {
-        // A container has a separate folder for each join token, so all copies in it come from one cluster. The test
-        // below would not work there, because an exported copy names no ancestors.
-        if self.server.is_container {
-            return true;
-        }
-
-        let mut ancestors = self
-            .backups()
-            .iter()
-            .map(|backup| backup.cluster_id)
-            .filter(|id| *id != 0);
-        if ancestors.any(|id| id == copy.cluster_id || copy.ancestors.contains(&id)) {
-            return true;
-        }
-
-        // A backup with the cluster id 0 does not name its store. Assume that the copy is related, unless it is marked
-        // as left over from an earlier store.
-        let is_unknown = self.backups().last().is_some_and(|backup| backup.cluster_id == 0);
-        is_unknown && copy.stands_in != Some(FallbackReason::Environment)
-    }
-
-    fn retention(&self, next: Option<&DiskCopy>) -> Retention {
-        // A redaction erases old values on purpose, and the displaced ones may be among them.
-        let restore = self.server.restore.as_ref();
-        let has_redaction = restore.is_some_and(|restore| restore.has_later_redaction);
-        if self.server.authority == RightsSource::Refusal || has_redaction {
-            return Retention::Nothing;
-        }
-
-        let is_old_from_restored_store = self.old.is_some_and(|old| !self.is_from_before_restore(old));
-        match next {
-            // The restored store gives the readers no encryption keys. The grant may merely be missing from the backup,
-            // but a host cannot tell that from a revocation.
-            Some(next) if next.keys.is_empty() && !self.is_from_before_restore(next) => {
-                Retention::WithoutSecrets
-            }
-            // The environment was deleted after the restore.
-            None if is_old_from_restored_store => Retention::Nothing,
-            None if matches!(self.content, EnvironmentState::Denied) => Retention::Nothing,
-            _ => Retention::All,
-        }
-    }
-
-    fn is_from_before_restore(&self, copy: &DiskCopy) -> bool {
-        let restore = self.server.restore.as_ref();
-        restore.is_some_and(|restore| restore.cluster_id != copy.cluster_id)
-    }
-
-    /// Returns the backups from which the store descends, the oldest first.
-    pub fn backups(&self) -> &[RestoredBackup] {
-        match &self.server.restore {
-            Some(restore) => &restore.backups,
-            None => &[],
-        }
-    }
-
-    /// Returns the environment as the restored store has it, or `None` until the mirror shows that store.
-    pub fn restored_copy(&self) -> Option<&DiskCopy> {
-        let restore = self.server.restore.as_ref()?;
-        match self.content {
-            EnvironmentState::Present(copy) if copy.cluster_id == restore.cluster_id => Some(copy),
-            _ => None,
-        }
     }
 }

@@ -159,17 +159,3 @@ fn an_exported_secret_is_saved_encrypted() {
     assert!(copy.has_secrets());
     assert!(!copy.encode().unwrap().contains("pw$"));
 }
-
-#[test]
-fn a_second_restore_keeps_only_the_values_that_are_still_missing() {
-    let password_in = |copy: DiskCopy| copy.decrypt("PASSWORD").unwrap().unwrap().text.template();
-    let [old, new] = ["old", "new"].map(copy_with_password);
-
-    let mut first = new.to_displaced(None).unwrap();
-    assert_ne!(first.keys, new.keys);
-    first.clear_missing_if_equal(&old);
-    assert_eq!(password_in(old.to_displaced(Some(&first)).unwrap()), "new");
-
-    first.clear_missing_if_equal(&new);
-    assert_eq!(password_in(old.to_displaced(Some(&first)).unwrap()), "old");
-}

@@ -6,13 +6,14 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use cfgstore_host::host::applied_rights::{AppliedRights, KeyChangeDetector, MAX_KEY_WAIT};
+use cfgstore_host::host::displaced::last_restore;
 use cfgstore_host::host::member_changes::publish;
 use cfgstore_host::host::mirror::{MirrorThread, Opening, Source};
 use cfgstore_host::host::mirror_writer::{MirrorWriter, remove_mirrors};
 use cfgstore_host::host::mirrors::{Mirrors, Rights};
 use cfgstore_host::host::role_keys::{keys_of_narrowed, keys_of_role};
 use cfgstore_host::host::rules::Rules;
-use cfgstore_host::host::saved::{RightsSource, last_restore};
+use cfgstore_host::host::saved::RightsSource;
 use cfgstore_host::host::shared::SharedHost;
 use cfgstore_host::host::sync::Watcher;
 use cfgstore_join::Node;
@@ -158,7 +159,9 @@ impl Source for MemberSource {
 
     fn after_heartbeat(&mut self, was_removed: bool, mirrors: &mut Mirrors) {
         // A redaction changes no rights.
-        mirrors.saved.restore = last_restore(&self.member.state(), self.member.cluster_id());
+        if self.catching_up.is_none() {
+            self.update_restore(&self.member.state(), mirrors);
+        }
 
         let is_behind = mirrors.main.is_failing() || self.awaits_master_since.is_some();
         if was_removed || (is_behind && mirrors.main.may_try()) {
@@ -228,6 +231,11 @@ impl MemberSource {
             .is_some_and(|it| it.elapsed() < MAX_KEY_WAIT)
     }
 
+    fn update_restore(&self, state: &State, mirrors: &mut Mirrors) {
+        let user = self.node.as_ref().map(Node::host_user);
+        mirrors.set_restore(last_restore(state, self.member.cluster_id(), user.as_deref()));
+    }
+
     fn renew_rights(&mut self, mirrors: &mut Mirrors) {
         self.auth = None;
         self.update_rights(&self.member.state(), mirrors);
@@ -262,7 +270,7 @@ impl MemberSource {
             redacted_before: 0,
             restore: None,
         };
-        mirrors.saved.restore = last_restore(state, self.member.cluster_id());
+        self.update_restore(state, mirrors);
         // The group must not see the owner's keys, neither when it is admitted nor when it is excluded.
         if is_open {
             mirrors.offer_keys(&self.keys(state, is_open));

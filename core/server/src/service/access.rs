@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cfgstore_host::grpc::{Call, Reply, Request, Streaming};
+use cfgstore_host::host::displaced::last_restore_for;
 use cfgstore_host::host::role_keys::resolve_anonymous_role;
-use cfgstore_host::host::saved::last_restore;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_server_base::audit::Event;
 use cfgstore_server_base::errors;
@@ -130,7 +130,7 @@ impl Reports {
         );
         let call = self.call.clone();
         let restore = if self.with_keys {
-            last_restore(&state, self.ctx.cluster_id())
+            last_restore_for(&state, self.ctx.cluster_id(), &call.caller)
         } else {
             None
         };

@@ -14,7 +14,7 @@ use cfgstore_join::pb::UsageFinding;
 use cfgstore_link_values::wording::describe_laggard;
 use cfgstore_link_values::{
     Cause, EarlierProcess, EnvironmentTag, Fingerprint, Laggard, Processes, UsageSnapshot, ValuesId,
-    resolves_automatically,
+    displaced_laggard, resolves_automatically,
 };
 use cfgstore_links::deployment::list_entries;
 use cfgstore_links::{Link, ProcessEnv, Role, file};
@@ -88,17 +88,19 @@ impl HostUsage {
     fn laggards(&self, name: &Name, links: &[Link]) -> Vec<Laggard> {
         let read = |source: &mut Source| {
             let (variables, _basis) = source.environment(name).ok()?;
-            Some(variables.fingerprint())
+            Some(variables)
         };
-        let Some(fingerprint) = with_host_copy(self.options.clone(), read).flatten() else {
+        let Some(variables) = with_host_copy(self.options.clone(), read).flatten() else {
             return Vec::new();
         };
 
         let environment_links = links
             .iter()
             .filter(|link| environment_of(link).as_ref() == Some(name));
-        self.survey
-            .laggards(ValuesId::of(name, fingerprint), environment_links)
+        let expected = ValuesId::of(name, variables.fingerprint());
+        let mut laggards = Vec::from_iter(variables.held().map(|names| displaced_laggard(names, 0)));
+        laggards.extend(self.survey.laggards(expected, environment_links));
+        laggards
     }
 
     /// Returns the processes that have any values of an environment, and keep them until somebody acts.

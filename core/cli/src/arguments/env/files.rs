@@ -58,7 +58,7 @@ pub struct ImportVariables {
     /// Take the files' value where a variable has changed both there and in the store
     #[arg(long)]
     pub overwrite: bool,
-    /// The file has the values from before a restore. Store each as an edit, whatever an earlier import had
+    /// The file has the values from before a restore. Store each as an edit, whatever an earlier import had, and delete the variables that only the backup has
     #[arg(long, requires = "path")]
     pub before_restore: bool,
     /// Make the comment above each variable its description, which all its readers see in the console. Check the comments
@@ -93,7 +93,7 @@ pub struct ExportVariables {
     /// Read what this host's sites have, with their overrides. This needs no server
     #[arg(long)]
     pub host_copy: bool,
-    /// Read the values that this host had before a restore. It keeps them for 7 days, and this needs no server
+    /// Read the values that this host had before a restore. This needs no server
     #[arg(long, conflicts_with_all = ["host_copy", "outage_copy"])]
     pub before_restore: bool,
     /// Write the copy from which `cfgctl entrypoint` starts a new container during an outage. It has the secrets

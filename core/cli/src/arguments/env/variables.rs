@@ -102,8 +102,16 @@ pub struct SetVariables {
     /// The environment, such as shop/prod
     pub environment: Name,
     /// The variables. For one NAME without a value, the command prompts, or reads standard input without its last newline
-    #[arg(required = true, value_name = "NAME[=VALUE]")]
+    #[arg(required_unless_present = "after_restore", value_name = "NAME[=VALUE]")]
     pub variables: Vec<String>,
+    /// After a restore, make all hosts give up their newer variables and serve the backup's
+    #[arg(
+        long = "variables",
+        value_name = "CHOICE",
+        value_parser = ["backup"],
+        conflicts_with_all = ["variables", "secret", "plain", "literal", "dry_run", "propose"]
+    )]
+    pub after_restore: Option<String>,
     /// Encrypt the values, and redact the variables' earlier plaintext from the history
     #[arg(long)]
     pub secret: bool,

@@ -95,7 +95,7 @@ impl OutageCopy {
     }
 
     /// Also writes the copy among the agent's private copies. If the cluster returns as a store that was restored
-    /// from a backup, the agent then keeps these values for `env export --before-restore`.
+    /// from a backup, the agent then holds on to these values.
     fn save_in_agent_dir(&self) {
         let mut private = self.exported.clone();
         private.purpose = Purpose::Private;

@@ -11,7 +11,9 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
+use cfgstore_client::host::HostPaths;
 use cfgstore_client::{cause, trust};
+use cfgstore_link_values::disk::{Purpose, SavedFolder};
 use cfgstore_mirror::Snapshot;
 use cfgstore_os::data_dir::{
     self, AUTOSTART_LOCK, CONTAINER, LAST_COPY, LAST_KEYS, LAST_RIGHTS, LOCK, SET_ASIDE, check_free_space,
@@ -233,6 +235,16 @@ fn import_newest_copy(folder: &Path, candidates: &[PathBuf]) -> io::Result<()> {
         let file = newest.join(name);
         if file.exists() {
             files.push((name, fs::read(file)?));
+        }
+    }
+
+    // The copy may show variables that the agent holds on to since a restore.
+    let [from, to] =
+        [newest.as_path(), folder].map(|dir| SavedFolder::for_container_server(&HostPaths::new(dir)));
+    for name in SavedFolder::environments_with_any_file(&HostPaths::new(newest)) {
+        if let Some(displaced) = from.read_file(Purpose::Displaced, &name)? {
+            to.create()?;
+            to.write(&displaced)?;
         }
     }
 

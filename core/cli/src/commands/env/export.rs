@@ -15,12 +15,14 @@ use cfgstore_client::environment::{Name, Stored, Text, resolve};
 use cfgstore_client::{Client, Error, cause};
 use cfgstore_common::join_abbreviated;
 use cfgstore_documents::{Dialect, env_entries, is_symfony_name, runs_in_shell};
-use cfgstore_import::{DotenvLibrary, MAX_FILE_BYTES, secrets_comment};
+use cfgstore_import::{DotenvLibrary, MAX_FILE_BYTES, deletions_comment, secrets_comment};
 use cfgstore_link_values::disk::DiskCopy;
 use cfgstore_write_warnings::is_secret_variable;
 use serde_json::json;
 
+use super::held;
 use super::reading::EncryptedVariables;
+use super::wording::Warning;
 use super::wording::export::{ExportError, ExportWarning};
 use crate::arguments::env::ExportVariables;
 use crate::failure::Failure;
@@ -32,13 +34,14 @@ use cfgstore_site::application::printing::{format_dotenv_line, is_for_symfony, s
 pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Output) -> Result<(), Failure> {
     let environment = &arguments.environment;
     if arguments.outage_copy {
+        held::check_nothing_is_held(client, environment).await?;
         let copy = outage_copy::read_copy(client, environment).await?;
         write_outage_copy(&copy, arguments, output)?;
         outage_copy::record_export(client, environment, &copy).await;
         return Ok(());
     }
 
-    let variables = read_variables(client, environment, arguments).await?;
+    let (variables, deleted) = read_variables(client, environment, arguments).await?;
     // With --without-secrets, the secrets are emptied before anything is decrypted.
     let mut stored = variables.stored.clone();
     let mut secrets = Vec::new();
@@ -56,7 +59,10 @@ pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Outp
     // An import encrypts variables such as DB_PASSWORD by itself, because they look like secrets. Keep only the other
     // secrets, which a later import would store in plaintext unless it is told.
     secrets.retain(|name| !is_secret_variable(name, &texts[name]));
-    let header = secrets_header(&secrets, arguments, output);
+    let mut header = secrets_header(&secrets, arguments, output);
+    if !deleted.is_empty() {
+        header += &deletions_comment(&deleted);
+    }
 
     let dialect = DotenvLibrary::dialect(arguments.reader);
     let values = resolve(environment, &texts).map_err(Error::from)?;
@@ -85,23 +91,33 @@ fn target_file(arguments: &ExportVariables) -> Option<&Path> {
     arguments.file.as_deref().filter(|path| *path != Path::new("-"))
 }
 
+/// Returns the variables, and for `--before-restore` the names of those that were deleted after the backup.
 async fn read_variables<'a>(
     client: &'a Client,
     environment: &'a Name,
     arguments: &ExportVariables,
-) -> Result<EncryptedVariables<'a>, Failure> {
-    let variables = if arguments.before_restore {
-        let displaced = before_restore::read_displaced(client.options(), environment).await?;
-        EncryptedVariables::from_local(client, environment, displaced)
-    } else {
-        let newest_revision = 0;
-        EncryptedVariables::read(client, environment, newest_revision, arguments.host_copy).await?
-    };
-
+) -> Result<(EncryptedVariables<'a>, Vec<String>), Failure> {
+    if arguments.before_restore {
+        let (displaced, deleted) = before_restore::read_displaced(client.options(), environment).await?;
+        return Ok((
+            EncryptedVariables::from_local(client, environment, displaced),
+            deleted,
+        ));
+    }
     if arguments.host_copy {
         before_restore::warn_if_displaced(client.options(), environment).await;
+    } else if let Some(held) = held::read_held(client, environment).await {
+        Warning::HeldHere { environment }.print();
+        return Ok((
+            EncryptedVariables::from_local(client, environment, held),
+            Vec::new(),
+        ));
     }
-    Ok(variables)
+
+    let newest_revision = 0;
+    let variables =
+        EncryptedVariables::read(client, environment, newest_revision, arguments.host_copy).await?;
+    Ok((variables, Vec::new()))
 }
 
 /// Returns the dotenv lines of all variables, and warns of anything that the file cannot express. `texts` still have

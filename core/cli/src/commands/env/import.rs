@@ -12,7 +12,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 
 use cfgstore_client::environment::Name;
-use cfgstore_client::environments::{VariableResult, Variables, WriteVariablesRequest};
+use cfgstore_client::environments::{VariableResult, VariableWrite, Variables, WriteVariablesRequest};
 use cfgstore_client::{Client, ErrorKind, cause};
 use cfgstore_common::join_abbreviated;
 use cfgstore_import::{Comments, DotenvFiles, DotenvLibrary, ImportOptions, ImportPlan, Tool, Values};
@@ -160,13 +160,11 @@ pub async fn prepare_import(
         check_complete(arguments, &sources, &request)?;
     }
 
-    // --before-restore brings back the values that restoring a backup has reverted. They are written as `env set` would
-    // write them, because an import has two unwanted effects: it skips each value that equals the last import's, and
-    // its values would outrank the application's files in later imports.
     if arguments.before_restore && !is_first_import {
-        request.import = false;
-        request.overwrite = false;
-        request.left_out.clear();
+        let is_deleted = |name: &&String| {
+            stored.contains_key(*name) && !sources.contains_key(*name) && !arguments.except.contains(*name)
+        };
+        turn_into_edits(&mut request, dotenv.marked_deletions.iter().filter(is_deleted));
     }
 
     let comments = Comments::of(&dotenv, &mut warnings);
@@ -179,6 +177,20 @@ pub async fn prepare_import(
         is_first_import,
         converts_documents,
     })
+}
+
+/// Makes the request of `--before-restore`, which brings back the values that restoring a backup has reverted. They are
+/// written as `env set` would write them, because an import has two unwanted effects: it skips each value that equals
+/// the last import's, and its values would outrank the application's files in later imports.
+fn turn_into_edits<'a>(request: &mut WriteVariablesRequest, deleted: impl Iterator<Item = &'a String>) {
+    request.import = false;
+    request.overwrite = false;
+    request.left_out.clear();
+    request.variables.extend(deleted.map(|name| VariableWrite {
+        name: name.clone(),
+        delete: true,
+        ..Default::default()
+    }));
 }
 
 fn import_choices(arguments: &ImportVariables) -> ImportOptions {

@@ -1,7 +1,8 @@
 //! `cfgctl env run`: starts a program with an environment's variables, and with `--watch` restarts it when they change.
 //!
 //! The values come from the store, together with this host's overrides. While the store is down, the program starts
-//! with the host's copy, unless `--fresh` forbids that.
+//! with the host's copy, unless `--fresh` forbids that. It also gets that copy while the host holds on to variables from
+//! before a restore.
 //!
 //! An *override* is a value that outranks the stored one on this host alone.
 
@@ -21,9 +22,10 @@ use cfgstore_link_values::Fingerprint;
 use cfgstore_links::frameworks::{composer, symfony};
 use cfgstore_links::process::{EnvRunInfo, RUN_ENVIRONMENT_VARIABLE, RUN_VARIABLES};
 use cfgstore_links::{PhpCommand, ProcessEnv, SWITCH_VARIABLE, file, mark};
-use cfgstore_local::environment::{EnvironmentCopy, has_own_secret};
+use cfgstore_local::environment::{EnvironmentCopy, Variables as HostVariables, has_own_secret};
 use serde_json::json;
 
+use super::held;
 use super::reading::{has_overrides, read_host_copy, warn_of_overrides};
 use crate::arguments::{Connection, Running};
 use crate::clients::connect;
@@ -147,7 +149,15 @@ impl ValueReader<'_> {
         let ValueReader {
             client, environment, ..
         } = *self;
-        let mut stored = client.variables(environment, 0).await?;
+        // A hold may begin or end while the store is read.
+        let was_held = held::is_held(client, environment);
+        let stored = client.variables(environment, 0).await;
+        if !stored.as_ref().is_err_and(is_outage)
+            && (held::read_held(client, environment).await.is_some() || was_held)
+        {
+            return self.resolve(read_host_copy(client.options(), environment)?.0);
+        }
+        let mut stored = stored?;
         let mut fingerprint = Fingerprint::of(&stored);
 
         if has_overrides(client.options(), environment) {
@@ -213,8 +223,11 @@ impl ValueReader<'_> {
                 saved.revision
             )),
         }
-        warn_of_overrides(&variables);
+        self.resolve(variables)
+    }
 
+    fn resolve(&self, variables: HostVariables) -> Result<ProgramValues, Error> {
+        warn_of_overrides(&variables);
         let resolved = variables.resolve(|name, is_secret| self.replacement(name, is_secret))?;
         Ok(ProgramValues {
             values: resolved.values,

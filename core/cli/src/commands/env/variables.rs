@@ -23,7 +23,7 @@ use super::reading::{EncryptedVariables, suggest_override};
 use super::wording::variables::VariableError;
 use super::wording::{Hint, Warning};
 use super::write::write_and_report;
-use super::{access, list};
+use super::{access, held, list};
 use crate::arguments::env::{SetVariables, VariablesCommand, Writing};
 use crate::failure::Failure;
 use crate::input::Input;
@@ -35,6 +35,9 @@ use crate::steps::siblings;
 
 pub async fn run(client: &Client, command: VariablesCommand, output: &mut Output) -> Result<(), Failure> {
     match command {
+        VariablesCommand::Set(arguments) if arguments.after_restore.is_some() => {
+            held::accept_backup(client, &arguments.environment, &arguments.writing, output).await
+        }
         VariablesCommand::Set(arguments) => {
             let environment = arguments.environment.clone();
             match set_variables(client, arguments, output).await {

@@ -39,6 +39,8 @@ pub enum Warning<'a> {
     ReturnsToStoredValue { names: String },
     /// Removing an override changes its value, and this host's copy may be older than the store.
     ReturnsToLastKnownValue { names: String },
+    /// A command uses the values that this host holds on to, instead of the store's.
+    HeldHere { environment: &'a Name },
     /// The host's copy has the values of a restored backup.
     HostCopyIsRestored { names: BTreeSet<String> },
     /// An override has references, which are replaced by their values.
@@ -100,6 +102,10 @@ impl fmt::Display for Warning<'_> {
                 "this host is not known to be current, and returns to the value for {names} that it \
                  had last, whatever the store has now; if that is wrong, override it again, and later \
                  remove it with --when-current"
+            ),
+            Warning::HeldHere { environment } => write!(
+                f,
+                "using this host's values from before a restore; see `cfgctl env status {environment}`"
             ),
             Warning::HostCopyIsRestored { names } => write!(
                 f,

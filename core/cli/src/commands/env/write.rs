@@ -289,7 +289,9 @@ fn print_report(
             .map(|variable| result_row(variable, sources)),
     )?;
 
-    if !response.results.iter().any(is_written) {
+    // After a restore, an unchanged value is written again for the hosts that hold on to another one.
+    let has_effect = |variable: &VariableResult| is_written(variable) || !variable.stored.is_empty();
+    if !response.results.iter().any(has_effect) {
         output.line("nothing to change")?;
     } else if is_dry_run {
         output.line("dry run: nothing was written")?;

@@ -14,7 +14,6 @@ use cfgstore_link_values::disk::survival::{EnvironmentState, SurvivalFacts, choo
 use cfgstore_link_values::disk::{AllowedReaders, DiskCopy, SavedFolder, SealedOverrides};
 use tokio::runtime::Builder;
 
-use super::displaced::CopyReplacement;
 use super::{HostSnapshot, MirrorSnapshot, OWNER_ONLY};
 use crate::host::layout::MirrorLayout;
 use crate::host::shared::SharedHost;
@@ -82,14 +81,12 @@ fn run_writer_thread(host: &SharedHost, first: HostSnapshot, mut snapshots: Watc
             break;
         }
         record_save_result(host, disk.sync_with(layout, &snapshot));
-        host.state.update(|state| {
-            state.displaced = disk.displaced();
-            // `admits_all_users` is set only in a container. That starts from a saved copy of the whole mirror, so
-            // these copies do not matter for its status.
-            if !layout.group.admits_all_users {
-                state.saved_digests = Arc::new(disk.digests());
-            }
-        });
+        // `admits_all_users` is set only in a container. That starts from a saved copy of the whole mirror, so these
+        // copies do not matter for its status.
+        if !layout.group.admits_all_users {
+            host.state
+                .update(|state| state.saved_digests = Arc::new(disk.digests()));
+        }
     }
 }
 
@@ -136,7 +133,6 @@ struct FolderCache {
     readers: Option<AllowedReaders>,
     /// An environment has `None` if it is known to have no copy, and no entry if its file must be read.
     copies: BTreeMap<Name, Option<Arc<DiskCopy>>>,
-    displaced: BTreeMap<Name, Arc<DiskCopy>>,
 }
 
 /// The working state while one folder is brought in line with one snapshot.
@@ -161,13 +157,6 @@ impl DiskCache {
             digests.entry(name.clone()).or_default().extend(digest);
         }
         digests
-    }
-
-    /// Returns the values from before a restore, for the environments in which the store still lacks some.
-    fn displaced(&self) -> BTreeMap<Name, Arc<DiskCopy>> {
-        let all = self.folders.values().flat_map(|cached| cached.displaced.clone());
-        all.filter(|(_, displaced)| !displaced.missing.is_empty())
-            .collect()
     }
 
     /// Brings all folders in line with a snapshot. It goes on after a failure, and returns the first error.
@@ -233,7 +222,6 @@ impl FolderCache {
             .retain(|name, copy| copy.is_some() == update.had_file.contains(name) && is_linked(name));
         update.errors.record(folder.retain(is_linked));
 
-        self.displaced.clear();
         for (name, content) in &mirror.environments {
             self.sync_environment(&mut update, name, content);
         }
@@ -269,29 +257,9 @@ impl FolderCache {
         let survival = choose_survivor(&facts);
         update.has_older_copy |= survival.keeps_old;
 
-        // If a restore replaces the old copy, its values first move to a file of their own.
-        let replacement = CopyReplacement {
-            folder,
-            name,
-            facts: &facts,
-            survival: &survival,
-        };
-        let outcome = replacement.preserve_values();
-        if let Some(error) = outcome.error {
-            update.errors.record(Err(error));
-        }
-        if let Some(displaced) = outcome.displaced {
-            self.displaced.insert(name.clone(), displaced.into());
-        }
-        let mut wanted = survival.next;
-        if outcome.needs_old_copy {
-            wanted = old.as_deref().map(without_preference);
-            update.has_older_copy = true;
-        }
-
         // `changed` is the file's content afterwards. Without a wanted copy, the file is removed, unless the mirror's
         // content is unknown: the file may then only be unreadable for the moment.
-        let changed = match wanted {
+        let changed = match survival.next {
             Some(new) => self.write_copy(update, name, old, new).map(Some),
             None if update.had_file.contains(name) && !matches!(content, EnvironmentState::Unknown) => {
                 folder.remove_file(folder.purpose(), name).map(|()| None)
@@ -348,11 +316,4 @@ impl FolderCache {
         }
         Ok(())
     }
-}
-
-/// Returns the same copy, but no longer standing in for the store, so that programs prefer a current mirror.
-fn without_preference(copy: &DiskCopy) -> Arc<DiskCopy> {
-    let mut unmarked = copy.clone();
-    unmarked.stands_in = None;
-    Arc::new(unmarked)
 }

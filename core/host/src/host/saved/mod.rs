@@ -1,11 +1,9 @@
 //! Keeps a [saved copy](cfgstore_link_values::disk) on disk of each environment that a site on this host is linked to.
 //!
 //! The mirror thread takes a [`HostSnapshot`] of the mirrors once a second, and after each change of the rights.
-//! Another thread writes the files ([`disk`]), so that no publish waits for a sync. That thread also preserves the
-//! values that a restore from an older backup would overwrite ([`displaced`]).
+//! Another thread writes the files ([`disk`]), so that no publish waits for a sync.
 
 mod disk;
-mod displaced;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,13 +13,13 @@ use cfgstore_client::seal::Keyring;
 use cfgstore_link_values::disk::survival::{EnvironmentState, ServerFacts};
 use cfgstore_link_values::disk::{AllowedReaders, DiskCopy, Purpose, SavedFolder, SealedOverrides, digest};
 use cfgstore_links::file;
-use cfgstore_proto::cfgstore::v1::{HostOverride, Restore};
+use cfgstore_proto::cfgstore::v1::HostOverride;
 
+use super::displaced::DisplacedCopies;
 use super::mirror_writer::MirrorWriter;
 use super::shared::SharedHost;
 pub use cfgstore_link_values::disk::survival::RightsSource;
 use disk::CopyWriter;
-pub use displaced::last_restore;
 
 /// A folder with this mode admits only the server's own user.
 const OWNER_ONLY: AllowedReaders = AllowedReaders::Mode(0o700);
@@ -47,21 +45,6 @@ impl HostSnapshot {
         self.server.is_current
             && contents.any(|content| matches!(content, EnvironmentState::Present(copy) if copy.is_usable()))
     }
-
-    /// Returns whether an environment's copy, or its file of displaced values, has values from before the last restore.
-    ///
-    /// The order of the two reads matters. The [`CopyWriter`] writes such values to the second file before it replaces
-    /// the copy, so reading the copy first cannot miss them.
-    fn may_have_displaced(&self, name: &Name) -> bool {
-        let Some(restore) = &self.server.restore else {
-            return false;
-        };
-        self.mirrors.keys().any(|folder| {
-            let copy = folder.read(name).ok().flatten();
-            copy.is_some_and(|copy| copy.cluster_id != restore.cluster_id)
-                || matches!(folder.read_file(Purpose::Displaced, name), Ok(Some(_)))
-        })
-    }
 }
 
 /// A snapshot of the linked environments in one mirror.
@@ -80,8 +63,6 @@ pub struct SavedCopies {
     host: Arc<SharedHost>,
     /// Where the rights for the copies come from.
     pub authority: RightsSource,
-    /// The last restore of the store from which the rights and keys come. The mirrors may still show an earlier store.
-    pub restore: Option<Restore>,
     /// The environments that get copies.
     linked: BTreeSet<Name>,
     /// The environments that had a copy at the start, but that no link names. A PHP pool may still use one through its
@@ -94,14 +75,13 @@ pub struct SavedCopies {
 
 impl SavedCopies {
     pub(crate) fn new(host: &Arc<SharedHost>) -> SavedCopies {
-        let on_disk = SavedFolder::environments_with_any_file(&host.layout.paths);
+        let on_disk = SavedFolder::all_environments(&host.layout.paths);
         SavedCopies {
             linked: on_disk.clone(),
             unlinked: on_disk,
             copy_writer: CopyWriter::new(host),
             host: host.clone(),
             authority: RightsSource::Files,
-            restore: None,
             last_snapshot: None,
         }
     }
@@ -111,6 +91,7 @@ impl SavedCopies {
         &mut self,
         mirrors: impl Iterator<Item = (SavedFolder, Option<&'a MirrorWriter>)>,
         is_current: bool,
+        displaced: &DisplacedCopies,
     ) {
         let had_links = !self.linked.is_empty();
         self.update_linked();
@@ -120,7 +101,7 @@ impl SavedCopies {
         }
 
         let with_snapshot = |(folder, writer): (SavedFolder, Option<&MirrorWriter>)| {
-            let mirror = writer.map(|writer| self.snapshot_mirror(&folder, writer));
+            let mirror = writer.map(|writer| self.snapshot_mirror(&folder, writer, displaced));
             (folder, mirror)
         };
         let snapshot = HostSnapshot {
@@ -129,14 +110,11 @@ impl SavedCopies {
                 is_current,
                 is_container: self.host.layout.group.admits_all_users,
                 authority: self.authority,
-                restore: self.restore.clone(),
+                restore: displaced.restore().cloned(),
             },
         };
 
-        // Stop keeping an unlinked copy once the store could supply it again, unless it has values from before a
-        // restore.
-        self.unlinked
-            .retain(|name| !snapshot.can_recreate_copy(name) || snapshot.may_have_displaced(name));
+        self.unlinked.retain(|name| !snapshot.can_recreate_copy(name));
         self.last_snapshot = Some(snapshot.clone());
         self.copy_writer.send(snapshot);
     }
@@ -158,12 +136,18 @@ impl SavedCopies {
         self.linked.extend(state.pool_environments.iter().cloned());
     }
 
-    fn snapshot_mirror(&self, folder: &SavedFolder, writer: &MirrorWriter) -> MirrorSnapshot {
+    fn snapshot_mirror(
+        &self,
+        folder: &SavedFolder,
+        writer: &MirrorWriter,
+        displaced: &DisplacedCopies,
+    ) -> MirrorSnapshot {
         let last_snapshot = self.last_snapshot.as_ref();
         let last_mirror = last_snapshot.and_then(|snapshot| snapshot.mirrors.get(folder)?.as_ref());
         let with_content = |name: &Name| {
             let last_content = last_mirror.and_then(|mirror| mirror.environments.get(name));
             let content = self.environment_state(writer, folder.purpose(), name, last_content);
+            let content = content.filter(|_| !displaced.needs_saved_copy(name));
             (name.clone(), content.unwrap_or(EnvironmentState::Unknown))
         };
         // Only a container admits all users. Its programs do not read the copies, so those stay private.

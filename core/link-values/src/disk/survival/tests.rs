@@ -6,9 +6,7 @@ use cfgstore_proto::cfgstore::v1::{Restore, RestoredBackup};
 
 use super::EnvironmentState::{Denied, Keyless, Locked, Missing, Present, Unknown};
 use super::RightsSource::{Files, Members, OwnState, Refusal};
-use super::{
-    EnvironmentState, Retention, RightsSource, ServerFacts, Survival, SurvivalFacts, choose_survivor,
-};
+use super::{EnvironmentState, RightsSource, ServerFacts, Survival, SurvivalFacts, choose_survivor};
 use crate::disk::tests::copy_at;
 use crate::disk::{DiskCopy, FallbackReason};
 
@@ -43,7 +41,7 @@ fn restored_from(cluster_id: u64, revision: i64) -> ServerFacts {
     let restore = Restore {
         cluster_id: 2,
         backups: vec![RestoredBackup { cluster_id, revision }],
-        has_later_redaction: false,
+        ..Restore::default()
     };
     ServerFacts {
         restore: Some(restore),
@@ -134,58 +132,6 @@ fn a_copy_follows_its_mirror_unless_it_is_better() {
     ];
     for (row, (old, content, mirror, server, expected)) in cases.into_iter().enumerate() {
         assert_eq!(fate(&choose(old, content, mirror, server)), expected, "row {row}");
-    }
-}
-
-#[test]
-fn a_restore_displaces_only_newer_values_that_the_host_may_have() {
-    use Retention::{All, Nothing, WithoutSecrets};
-
-    let old = copy_at(1, 10);
-    let left_over = standing_in(old.clone(), FallbackReason::Environment);
-    let sibling = DiskCopy {
-        ancestors: vec![1],
-        ..copy_at(3, 10)
-    };
-    let present = Present(copy_at(2, 6).into());
-    let keyless = Present(without_keys(copy_at(2, 6)).into());
-    let with_other_keys = Present(without_keys(old.clone()).into());
-
-    let restored = restored_from(1, 5);
-    let mut container = restored_from(7, 5);
-    container.is_container = true;
-    let mut refused = restored.clone();
-    refused.authority = Refusal;
-    let mut redacted = restored.clone();
-    redacted.restore.as_mut().unwrap().has_later_redaction = true;
-
-    // The last two columns are `displaces_old` and `retention`.
-    let cases = [
-        (&old, &present, &restored, true, All),
-        (&old, &Missing, &restored, true, All),
-        (&old, &with_other_keys, &restored, true, All),
-        // Nothing is lost.
-        (&old, &Unknown, &restored, false, All),
-        (&old, &present, &restored_from(1, 10), false, All),
-        (&old, &present, &server(true, Members), false, All),
-        (&without_keys(old.clone()), &present, &restored, false, All),
-        // The copy may be of an unrelated store.
-        (&old, &present, &restored_from(7, 5), false, All),
-        (&sibling, &present, &restored, true, All),
-        (&old, &present, &container, true, All),
-        (&old, &present, &restored_from(0, 5), true, All),
-        (&left_over, &present, &restored_from(0, 5), false, All),
-        // The host may not keep the values.
-        (&old, &keyless, &restored, true, WithoutSecrets),
-        (&old, &Denied, &restored, true, Nothing),
-        (&old, &Unknown, &refused, true, Nothing),
-        (&old, &present, &redacted, true, Nothing),
-        (&copy_at(2, 6), &Missing, &restored, false, Nothing),
-    ];
-    for (row, (old, content, server, displaces_old, retention)) in cases.into_iter().enumerate() {
-        let survival = choose(old, content, (2, 6), server);
-        assert_eq!(survival.displaces_old, displaces_old, "row {row}");
-        assert_eq!(survival.retention, retention, "row {row}");
     }
 }
 

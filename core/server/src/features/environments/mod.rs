@@ -9,6 +9,7 @@
 //!
 //! Planning and decryption can take long, so they run on `short_work`, a pool of worker threads.
 
+pub(super) mod after_restore;
 mod declaration;
 mod examine;
 pub(super) mod exported;
@@ -176,6 +177,9 @@ impl Environments {
         }
         let names = params.variables.iter().map(|variable| &variable.name);
         let environment = validate_and_audit(&request, &params.environment, names, &params.other_keys)?;
+        if params.accepts_backup {
+            return self.accept_backup(&request, &environment).await;
+        }
 
         for _ in 0..MAX_PROPOSAL_ATTEMPTS {
             self.ctx.linearizable().await?;
@@ -292,6 +296,31 @@ impl Environments {
 }
 
 impl Environments {
+    /// Makes the hosts give up the variables that they have held on to since a restore.
+    async fn accept_backup(
+        &self,
+        request: &Request<pb::WriteVariablesRequest>,
+        environment: &Name,
+    ) -> Reply<pb::WriteVariablesResponse> {
+        let params = request.get_ref();
+        if !params.variables.is_empty() || !params.other_keys.is_empty() || !params.proposal.is_empty() {
+            return Err(Status::invalid_argument(
+                "cfgstore: a request that accepts the backup's variables can neither write nor propose anything",
+            ));
+        }
+        request.describe(|_| format!("environment {environment}, accept the backup's variables"));
+        self.ctx.linearizable().await?;
+        let state = self.ctx.member.state();
+        let header = match after_restore::accept_command(&state, &request.caller(), environment)? {
+            Some(command) if !params.dry_run => self.commit(request, &command).await?,
+            _ => Some(self.ctx.header(state.revision())),
+        };
+        Ok(Response::new(pb::WriteVariablesResponse {
+            header,
+            ..Default::default()
+        }))
+    }
+
     /// Plans a write on a worker thread. Returns the command that would carry it out, and the plan.
     async fn plan_on_worker(
         &self,
@@ -305,6 +334,7 @@ impl Environments {
         let caller = caller.clone();
         let environment = environment.clone();
         let params = params.clone();
+        let is_held = !state.ancestors().is_empty() && self.hosts.is_held(&environment);
         let make_plan = move || {
             let is_copy = !params.import && !params.copy_of.is_empty();
             let source = if is_copy {
@@ -313,7 +343,9 @@ impl Environments {
                 None
             };
             let writer_in = |environment| ctx.variable_writer(&state, &caller, environment);
-            let plan = VariablesPlan::new(writer_in(&environment), source.as_ref().map(writer_in), &params)?;
+            let mut plan =
+                VariablesPlan::new(writer_in(&environment), source.as_ref().map(writer_in), &params)?;
+            plan.release_deleted(&state, &environment, &params, is_held)?;
             Ok((plan.to_command()?, plan))
         };
         self.ctx.short_work.run(make_plan).await?

@@ -17,7 +17,7 @@ use cfgstore_client::environment::{MAX_VARIABLES, Name, Problem, Stored, Text, c
 use cfgstore_client::seal::{Keyring, is_managed, managed_id};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_server_base::errors;
-use cfgstore_store::{Caller, Command, Intent, KeyRange, Record, State, Txn, prefix_range_end};
+use cfgstore_store::{Caller, Command, Intent, KeyRange, Record, State, Txn, TxnOp, prefix_range_end};
 use cfgstore_write_warnings::is_secret_variable;
 use pb::variable_result::Kind as ResultKind;
 use pb::variable_write::Secrecy;
@@ -25,7 +25,7 @@ use tonic::Status;
 
 use super::import::{self, FileLine, ImportRecord, MergeOutcome};
 use super::wording::WriteError;
-use super::{contention_error, declaration, other_keys};
+use super::{after_restore, contention_error, declaration, other_keys};
 use crate::auth;
 use crate::context::variables::{VariableWriter, allowed_reserved_names, variable_error};
 use crate::context::{Context, PUT_COST_BYTES};
@@ -43,6 +43,8 @@ pub struct VariablesPlan {
     pub names_to_allow: Vec<String>,
     /// The new value of each key that changes, or `None` for a deletion.
     writes: BTreeMap<Bytes, Option<Bytes>>,
+    /// The records that tell the hosts of a restored store about the deletions.
+    releases: Vec<TxnOp>,
     /// The revision of each key on which the plan depends. It is 0 for a key that must stay absent.
     revisions: Vec<(Bytes, i64)>,
     /// Only an import or a copy has this record.
@@ -194,10 +196,7 @@ impl VariablesPlan {
         }
 
         let result = self.plan_variable(writer, variable, may_read, request)?;
-        if matches!(
-            result.kind(),
-            ResultKind::Added | ResultKind::Changed | ResultKind::Deleted
-        ) {
+        if result.kind() == ResultKind::Deleted || !result.stored.is_empty() {
             let value = if variable.delete {
                 None
             } else {
@@ -292,7 +291,14 @@ impl VariablesPlan {
             ImportStep::Keep(reason) => return Ok(without_value(reason)),
         };
         if is_same {
-            return Ok(without_value(ResultKind::Unchanged));
+            let key = writer.environment.key(name);
+            let mut result = without_value(ResultKind::Unchanged);
+            if !request.import && after_restore::may_be_held(writer.state, writer.environment, key.as_bytes())
+            {
+                let present = writer.state.get(key.as_bytes()).map(Record::value);
+                result.stored = Bytes::copy_from_slice(present.unwrap_or_default());
+            }
+            return Ok(result);
         }
 
         let stored = if is_secret {
@@ -466,13 +472,44 @@ impl VariablesPlan {
         Ok(())
     }
 
+    /// Adds the records of the deletions. If a host reports that the environment `is_held`, a variable that the store
+    /// lacks can be deleted too, because that host may have it.
+    pub fn release_deleted(
+        &mut self,
+        state: &State,
+        environment: &Name,
+        request: &pb::WriteVariablesRequest,
+        is_held: bool,
+    ) -> Result<(), Status> {
+        let mut keys = Vec::new();
+        for (variable, result) in request.variables.iter().zip(&mut self.results) {
+            let key = environment.key(&variable.name);
+            if is_held && variable.delete && result.kind() == ResultKind::Unchanged {
+                // The write of a record passes no rule of protection, and no proposal can have it.
+                if !request.proposal.is_empty() {
+                    continue;
+                }
+                let unprotected = state.check_unprotected(KeyRange::Single(key.as_bytes()));
+                unprotected.map_err(|error| errors::of_command(error.into()))?;
+                result.set_kind(ResultKind::Deleted);
+            }
+            if result.kind() == ResultKind::Deleted {
+                keys.push(key);
+            }
+        }
+        self.releases = after_restore::release(state, keys.iter().map(String::as_str));
+        Ok(())
+    }
+
     pub fn changes_keys(&self) -> bool {
         !self.writes.is_empty()
     }
 
     /// Returns whether the plan changes neither a key nor the import's record.
     pub fn is_empty(&self) -> bool {
-        self.writes.is_empty() && !self.import_record.as_ref().is_some_and(ImportRecord::has_changed)
+        self.writes.is_empty()
+            && self.releases.is_empty()
+            && !self.import_record.as_ref().is_some_and(ImportRecord::has_changed)
     }
 
     /// Estimates how much the store grows. Each value counts twice, because an import also stores it in its record.
@@ -490,6 +527,7 @@ impl VariablesPlan {
             txn.success
                 .push(records::put_or_delete(key.clone(), value.clone()));
         }
+        txn.success.extend(self.releases.iter().cloned());
         Ok(Command::ServerTxn(txn))
     }
 

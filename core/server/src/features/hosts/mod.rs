@@ -228,6 +228,16 @@ impl Hosts {
         linked.map(ToString::to_string).collect()
     }
 
+    /// Returns whether a host holds on to variables of an environment since a restore.
+    pub(super) fn is_held(&self, environment: &cfgstore_client::environment::Name) -> bool {
+        let tag = EnvironmentTag::of(environment);
+        let entries = self.latest_reports(Instant::now());
+        let reports = entries.iter().filter_map(|entry| entry.report.usage.as_ref());
+        reports
+            .flat_map(|usage| &usage.environments)
+            .any(|usage| EnvironmentTag(usage.tag) == tag && cfgstore_link_values::is_holding(usage))
+    }
+
     /// Names the hosts on which a local override replaces, or may replace, a variable that `is_wanted` selects.
     pub(super) fn hosts_with_override(
         &self,

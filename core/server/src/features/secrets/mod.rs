@@ -109,9 +109,10 @@ impl SecretsService {
         // Grants outlive their environment, like the permissions on its prefix. So they can be revoked after its
         // deletion.
         let environment: Name = params.environment.parse().map_err(variable_error)?;
-        let revokes_existing_grants =
-            params.revoke && grants::list_grants(state.auth(), &environment) != pb::SecretGrants::default();
-        if !revokes_existing_grants {
+        // After a restore, a host may hold on to an environment and a grant that the backup lacks.
+        let may_have_grants = !state.ancestors().is_empty()
+            || grants::list_grants(state.auth(), &environment) != pb::SecretGrants::default();
+        if !(params.revoke && may_have_grants) {
             parse_existing_environment(&state, &params.environment)?;
         }
 
@@ -127,6 +128,10 @@ impl SecretsService {
                 rotation = rotation::rotate_lost_keys(&self.ctx, state.auth(), CausedBy::Administrator).await;
             }
             changed?;
+            if params.revoke {
+                let hosts = wanted.agents.iter().map(|user| (user.as_str(), &environment));
+                rotation::record_revocations(&self.ctx, hosts.collect()).await;
+            }
             // A change of roles creates no revision. An empty commit adds one, so that `wait_for_mirror_header` below
             // can wait until the mirror has the new keys. Its error is ignored, because a full store must not prevent a
             // revocation. A rotation has made that revision already.

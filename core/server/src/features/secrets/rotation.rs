@@ -10,13 +10,14 @@ use std::time::Duration;
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::master::lines;
 use cfgstore_proto::cfgstore::v1::KeyRotation;
-use cfgstore_store::{Auth, State};
+use cfgstore_store::{Auth, Caller, Command, State, Txn, record_revocation};
 use tonic::Status;
 
 use super::keys::{MAX_DATA_KEYS, append_line, commit_key_records, contention_error};
 use super::master::MAX_BATCH_BYTES;
 use super::wording::KeyError;
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
+use crate::features::environments::after_restore::with_signal;
 use crate::secrets::grants::Grant;
 use crate::secrets::{
     current_master_key_check, data_keys_key, decrypts_newest_data_key, key_record, locked_error,
@@ -82,8 +83,37 @@ pub(crate) async fn rotate_lost_keys(ctx: &Context, before: &Auth, caused_by: Ca
     let former_holders = list_holders(before);
     let holders = list_holders(&after);
     let lost = former_holders.difference(&holders);
+    let users = lost.clone().filter_map(|(environment, holder)| match holder {
+        Holder::User(user) => Some((*user, environment)),
+        Holder::Role(_) => None,
+    });
+    record_revocations(ctx, Vec::from_iter(users)).await;
     let environments = BTreeSet::from_iter(lost.map(|(environment, _)| environment.clone()));
     rotate_keys(ctx, environments, caused_by).await
+}
+
+/// Tells the hosts of a restored store that these users have lost these environments. A host cannot tell that from a
+/// grant that the backup lacks. A failure is only logged, because a full store must not prevent a revocation.
+pub(super) async fn record_revocations(ctx: &Context, revoked: Vec<(&str, &Name)>) {
+    let state = ctx.member.state();
+    // A host without a user is refused altogether.
+    let existing = revoked
+        .iter()
+        .filter(|(user, _)| state.auth().user(user).is_some());
+    let records = Vec::from_iter(existing.map(|(user, name)| record_revocation(user, name.as_str())));
+    if state.ancestors().is_empty() || records.is_empty() {
+        return;
+    }
+    let command = Command::ServerTxn(Txn {
+        success: with_signal(records),
+        ..Txn::default()
+    });
+    let proposed = Box::pin(ctx.propose(Caller::internal(), command));
+    if !matches!(tokio::time::timeout(TIMEOUT, proposed).await, Ok(Ok(_))) {
+        tracing::warn!(
+            "a host that was switched off during the restore may miss a revocation; repeat `cfgctl env revoke`"
+        );
+    }
 }
 
 /// Adds a data key to each environment that has one. That includes deleted environments, whose keys a new one of the

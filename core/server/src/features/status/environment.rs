@@ -375,7 +375,7 @@ impl EnvironmentQuery<'_> {
         }
         // The fingerprint is 0 if the host could not read the values. Its laggards then say why.
         let has_other_values = usage.values != 0 && Fingerprint(usage.values) != self.stored;
-        if has_other_values {
+        if has_other_values && !cfgstore_link_values::is_holding(usage) {
             return Progress::Arriving;
         }
         Progress::Scanned(usage)

@@ -10,17 +10,21 @@ use cfgstore_site::host_server::{HostServer, with_host_copy};
 use crate::commands::env::wording::Warning;
 use crate::commands::env::wording::before_restore::DisplacedError;
 
-/// Returns the displaced values of an environment, or fails if this host has none.
-pub async fn read_displaced(options: &Options, environment: &Name) -> Result<Variables> {
+/// Returns the displaced values of an environment, and the names that only the backup has. Fails if this host has none.
+pub async fn read_displaced(options: &Options, environment: &Name) -> Result<(Variables, Vec<String>)> {
     let displaced = find_displaced(options, environment).await?;
     let displaced = displaced.ok_or_else(|| Error::from(DisplacedError::NothingKept { environment }))?;
-    Variables::from_saved_copy(environment, &displaced)
+    let variables = Variables::from_saved_copy(environment, &displaced)?;
+    let mut deleted = Vec::from_iter(displaced.missing);
+    deleted.retain(|name| !variables.stored.contains_key(name));
+    Ok((variables, deleted))
 }
 
 /// Warns if `--host-copy` gives the values of a restored backup. The user might mistake them for the newer values from
 /// before the restore.
 pub async fn warn_if_displaced(options: &Options, environment: &Name) {
     if let Ok(Some(displaced)) = find_displaced(options, environment).await
+        && !displaced.is_held()
         && !displaced.missing.is_empty()
     {
         Warning::HostCopyIsRestored {
@@ -78,13 +82,13 @@ fn read_displaced_in(
             })
         })?;
 
-    // On a full disk, the server cannot move the displaced values to their own file, and leaves them in the saved copy.
+    // On a full disk, the server cannot write the displaced values to their own file, and leaves them in the saved copy.
     // A restored store has a new id, so that case shows as a saved copy whose id is not `current_cluster_id`.
     if let Ok(Some(saved)) = folder.read(environment)
         && current_cluster_id.is_some_and(|cluster_id| cluster_id != saved.cluster_id)
         && saved.is_usable()
     {
-        return saved.to_displaced(kept.as_ref()).map(Some);
+        return saved.to_displaced(0).map(Some);
     }
     Ok(kept)
 }

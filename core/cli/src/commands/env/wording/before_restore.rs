@@ -20,9 +20,9 @@ impl From<DisplacedError<'_>> for Error {
                      read"
                 );
                 let hint = format!(
-                    "use sudo, on a host that `cfgctl env status {environment}` names. A host keeps them \
-                     for {DISPLACED_RETENTION_DAYS} days, and only if the restore has changed one. Until it \
-                     follows the restored store, --host-copy shows them"
+                    "use sudo, on a host that `cfgctl env status {environment}` names. A host keeps them only if \
+                     the restore has changed one, and for {DISPLACED_RETENTION_DAYS} days after it has stopped \
+                     serving them. Until it follows the restored store, --host-copy shows them"
                 );
                 Error::new(
                     ErrorKind::NotFound,

@@ -73,7 +73,8 @@ impl UnknownReason<'_> {
 pub fn unknown_environment_error(name: &Name, is_restored: bool) -> Status {
     let after_restore = if is_restored {
         format!(
-            ". If a restore has removed it, try `sudo cfgctl env export {name} --before-restore` on a host that had it"
+            ". If a restore has removed it, its hosts still serve it: {}",
+            cfgstore_link_values::wording::displaced_advice(name.as_str())
         )
     } else {
         String::new()
