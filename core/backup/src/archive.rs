@@ -24,7 +24,7 @@ const MAX_MANIFEST_BYTES: u64 = 1 << 20;
 
 /// The content of `backup.json`: the facts that a new machine needs besides the snapshot. An incompatible version must
 /// use another file name.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Manifest {
     /// When the backup was taken, in Unix milliseconds.
     pub time_ms: i64,
@@ -34,6 +34,9 @@ pub struct Manifest {
     pub members: Vec<(String, Address)>,
     /// A hash that changes with the permanent identities, the reusable tokens and the CA.
     pub membership_hash: u64,
+    /// The store's [`access_hash`](crate::access_hash).
+    #[serde(default)]
+    pub access_hash: u64,
     /// Whether the cluster was set up with the server's flags, as with etcd.
     pub is_manual_cluster: bool,
     /// The member's --on-backup command, which runs after each backup. It is saved because a new machine lacks that

@@ -1,8 +1,8 @@
 //! Makes this machine the first member of a cluster that is restored from a backup.
 //!
 //! The restored cluster begins with one member, and the others join it again. That member needs the cluster's CA, and a
-//! name and an address at which the application hosts find it. The restore is refused while the old cluster still
-//! works, because there would then be two.
+//! name and an address at which the application hosts find it. A working cluster follows the restore on one of its
+//! members. Any other restore is refused while the old cluster still works, because there would then be two.
 
 use std::net::TcpListener;
 
@@ -12,7 +12,7 @@ use cfgstore_os::data_dir::StagingPurpose;
 use tokio::task::JoinSet;
 
 use crate::wording::RestoreError;
-use crate::{Manifest, StoreOverview};
+use crate::{Manifest, Present, StoreOverview};
 
 /// How many former members a restore takes over from earlier restores.
 const MAX_EARLIER_MEMBERS: usize = 32;
@@ -27,16 +27,27 @@ pub struct Placement {
     pub ports: [Option<u16>; 2],
 }
 
-/// Writes the member's identity into the directory in which the restore is staged. Returns its name and address as
-/// text, or `None` if the backup is of a single host, which needs no identity.
+/// The member with which a restored cluster begins.
+pub struct FirstMember {
+    /// Its name.
+    pub name: String,
+    /// Its address.
+    pub address: Address,
+    /// Whether its cluster works, so that the other members can join the restored one by themselves.
+    pub takes_members_along: bool,
+}
+
+/// Writes the member's identity into the directory in which the restore is staged. Returns `None` if the backup is of a
+/// single host, which needs no identity.
 ///
 /// `cluster_id` is that of the store in the backup, and `current_store` describes the store that this machine has now.
 pub async fn create_identity(
     backup: &Manifest,
     cluster_id: u64,
     current_store: &StoreOverview,
+    present: &Present,
     placement: Placement,
-) -> Result<Option<String>> {
+) -> Result<Option<FirstMember>> {
     if backup.is_manual_cluster {
         return Err(RestoreError::ManualCluster.into());
     }
@@ -57,6 +68,7 @@ pub async fn create_identity(
         None => [current_store.cluster_id, node.cluster_id].contains(&cluster_id),
     };
     let local_keychain = identity.keychain().ok().filter(is_at_least_as_new);
+    let keeps_keychain = local_keychain.is_some();
     let Some(keychain) = local_keychain.or(backup.keychain.clone()) else {
         check_single_host(&identity, &placement)?;
         return Ok(None);
@@ -80,8 +92,19 @@ pub async fn create_identity(
         .clone_from(&current_store.machines);
     staged.save_node(&first_member)?;
 
-    check_old_cluster_is_down(&staged, backup, &node, current_store).await?;
-    Ok(Some(format!("{name} at {}", address.endpoint())))
+    // The others find this member at its address, and derive their tokens from their keychains.
+    let stays_as_it_is = keeps_keychain && node.name == name && node.address.as_ref() == Some(&address);
+    let is_in_working_cluster =
+        !current_store.other_members.is_empty() && !current_store.is_cut_off && present.is_complete();
+    let takes_members_along = stays_as_it_is && is_in_working_cluster;
+    if !takes_members_along {
+        check_old_cluster_is_down(&staged, backup, &node, current_store).await?;
+    }
+    Ok(Some(FirstMember {
+        name,
+        address,
+        takes_members_along,
+    }))
 }
 
 /// Fails unless this machine can take the backup of a single host.

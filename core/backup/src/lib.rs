@@ -7,7 +7,11 @@
 
 mod archive;
 mod error;
+mod fingerprint;
 pub mod first_member;
+mod join_records;
+mod merge;
+mod present;
 mod restore;
 mod wording;
 
@@ -22,12 +26,17 @@ use serde::{Deserialize, Serialize};
 pub use archive::{Manifest, available_master_keys, open, open_file, read_archive, write_archive};
 pub use cfgstore_os::data_dir::default_backup_dir as default_dir;
 pub use error::OpenError;
+pub use fingerprint::{access_hash, kept_hash};
+pub use merge::{Kept, KeptChange};
+pub use present::{Present, Unreadable, keys_changed_after};
 pub use restore::{Restore, RevisionJump, load_local_master_keys, read_recovery_key};
 
 /// Starts each warning about backups in a member's status.
 pub const WARNING_PREFIX: &str = "backups: ";
 /// The [`Backup::kind`] of the automatic backups that are taken soon after variables or encryption keys change.
 pub const VARIABLES_BACKUP_KIND: &str = "variables";
+/// The [`Backup::kind`] of those that are taken soon after users, rights or tokens change.
+pub const ACCESS_BACKUP_KIND: &str = "access";
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%S%.3fZ";
 
 /// A file named `cfgstore-TIME-STORE-KIND.tar.gz`.
@@ -41,6 +50,14 @@ pub struct Backup {
     pub store: String,
     /// Why it was taken.
     pub kind: String,
+}
+
+impl Backup {
+    /// Returns whether it was taken only to save a change that a restore keeps anyway, if it can. Such a backup may have
+    /// captured a mistake within seconds.
+    pub fn follows_change(&self) -> bool {
+        [VARIABLES_BACKUP_KIND, ACCESS_BACKUP_KIND].contains(&self.kind.as_str())
+    }
 }
 
 /// The state of this host's server, which `cfgctl` needs before it takes or restores a backup. It is the response of
@@ -70,10 +87,12 @@ pub struct StoreOverview {
     /// The members and hosts for which a restored cluster would wait, by their names.
     #[serde(default)]
     pub machines: BTreeMap<String, MissingMachine>,
-    /// The store keys of the most recently changed variables, each with a hash of its stored value. A restore compares
-    /// the hashes with the backup, and warns of the variables that it reverts.
+    /// The names of the other members that have started.
     #[serde(default)]
-    pub variables: Vec<(String, u64)>,
+    pub other_members: Vec<String>,
+    /// The running member's [`kept_hash`].
+    #[serde(default)]
+    pub kept_hash: Option<u64>,
     /// Whether the running member reaches no majority.
     #[serde(default)]
     pub is_cut_off: bool,

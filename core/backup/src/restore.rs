@@ -92,8 +92,12 @@ impl Restore {
             success: vec![cfgstore_store::release_variables("")],
             ..Txn::default()
         });
-        let now = cfgstore_os::now_unix_ms() as i64;
-        let applied = self.loaded.store.apply(now, &Caller::internal(), &command);
+        // Members that are restored one by one must agree, so no clock takes part.
+        let time_unix_ms = self.loaded.store.state().time().unix_ms;
+        let applied = self
+            .loaded
+            .store
+            .apply(time_unix_ms, &Caller::internal(), &command);
         applied.map(drop).map_err(|error| {
             let message = cause!("the backup's store cannot record the choice of variables: {error}");
             invalid_argument(message.hint("restore it with `--variables=current`"))
@@ -103,6 +107,7 @@ impl Restore {
     /// Writes the store and its master keys to `config.data_dir`, which must be missing or empty.
     pub fn write(&mut self, jump: RevisionJump, config: &MemberConfig) -> Result<RestoredMember> {
         let store = &mut self.loaded.store;
+        let added_revisions = store.revision().abs_diff(self.loaded.source.revision);
         let bump = jump.amount(store.revision());
         let bumped = store.bump_revision(bump);
         bumped.map_err(|error| invalid_argument(format!("--bump-revision is too large: {error}")))?;
@@ -110,9 +115,9 @@ impl Restore {
         // Members that were restored with different bumps have different states, so they must get different cluster ids
         // and refuse each other. `succeed` derives the new cluster id from `source`, so the bump is mixed into
         // `source`. The file's digest fills the lower 32 bits of `source.backup`, and the rotation moves the bump above
-        // it.
+        // it. The same goes for the record of the choice of variables.
         let mut source = self.loaded.source;
-        source.backup ^= bump.rotate_left(32);
+        source.backup ^= bump.rotate_left(32) ^ added_revisions.reverse_bits();
         store.succeed(source);
 
         let member =

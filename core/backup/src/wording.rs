@@ -26,8 +26,8 @@ impl From<RestoreError<'_>> for Error {
     fn from(error: RestoreError<'_>) -> Error {
         match error {
             RestoreError::ManualCluster => {
-                let text =
-                    "this cluster was set up with flags; run `cfgctl snapshot restore` for each member";
+                let text = "this cluster was set up with flags; stop all members, move their data directories away, run \
+                    `cfgctl snapshot restore` for each, and start them; see docs/other/snapshots.md#restore-a-manual-cluster";
                 invalid_argument(text)
             }
             RestoreError::AddressForSingleHost => {
@@ -53,6 +53,7 @@ impl From<RestoreError<'_>> for Error {
                  member's data, follow \
                  docs/troubleshooting/recovery.md#the-write-ahead-log-is-damaged. To replace its \
                  machine, use `cfgctl cluster remove` and `cfgctl join`. To return to the backup, \
+                 restore it on a working member of 0.7.0 or later, with that member's name and address, or \
                  stop the other members first. For a drill, use `cfgctl backup verify`",
                 Vec::from_iter(working_members.iter().map(Address::endpoint)).join(", ")
             )),

@@ -40,7 +40,9 @@ use std::path::PathBuf;
 
 use clap::{ArgMatches, Args, CommandFactory, Parser, Subcommand};
 
-pub use backup::{BackupCommand, BackupRestore, BackupVerify, Migrate, Restore, SnapshotCommand};
+pub use backup::{
+    BackupCommand, BackupRestore, BackupVerify, Migrate, Restore, RestoredVariables, SnapshotCommand,
+};
 pub use browse::{BrowseCommand, Search};
 pub use change::{ChangeCommand, Edit, EditFormat, Exec, Running, SourceAndTarget};
 pub use change_sets::{Caution, ChangeSetCommand, Intent, ProtectCommand, Step};

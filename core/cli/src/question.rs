@@ -59,13 +59,21 @@ pub fn require_insistence() -> Result<(), Error> {
 
 /// Fails unless the user agrees. No answer means no.
 pub fn require_confirmation(question: &str) -> Result<(), Error> {
+    if !matches!(ask(&format!("{question} [y/N]")).as_deref(), Some("y" | "yes")) {
+        return Err(Error::new(ErrorKind::Canceled, "nothing is written"));
+    }
+    Ok(())
+}
+
+/// Returns the user's answer in lower case, or `None` if there is none.
+pub fn ask(question: &str) -> Option<String> {
     let is_attended = is_child_of_interactive_shell().unwrap_or(false);
     if !is_attended {
         crate::stderr::say(&format!(
             "without an answer, this stops in {ANSWER_TIMEOUT_SECS} seconds"
         ));
     }
-    eprint!("{question} [y/N] ");
+    eprint!("{question} ");
 
     let timeout = Timespec {
         tv_sec: ANSWER_TIMEOUT_SECS,
@@ -80,18 +88,11 @@ pub fn require_confirmation(question: &str) -> Result<(), Error> {
         io::stdin().lines().next()
     };
 
-    let agrees = match answer {
-        Some(answer) => matches!(&*answer.unwrap_or_default().trim().to_lowercase(), "y" | "yes"),
-        // Either nobody has answered, or the input has ended, as with Ctrl-D.
-        None => {
-            eprintln!();
-            false
-        }
-    };
-    if !agrees {
-        return Err(Error::new(ErrorKind::Canceled, "nothing is written"));
+    // Either nobody has answered, or the input has ended, as with Ctrl-D.
+    if answer.is_none() {
+        eprintln!();
     }
-    Ok(())
+    Some(answer?.unwrap_or_default().trim().to_lowercase())
 }
 
 /// Returns whether the parent process is an interactive shell: one that was given neither a script nor a command.

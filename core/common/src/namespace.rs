@@ -23,6 +23,12 @@ pub const CANARY_PREFIX: &[u8] = b"/_cfgstore/canary/";
 pub const CHANGE_PREFIX: &[u8] = b"/_cfgstore/change/";
 /// The declarations, encryption keys and imports of environments, and the descriptions and applied files of keys.
 pub const ENVIRONMENT_PREFIX: &[u8] = b"/_cfgstore/env/";
+/// Followed by a key. It has the records of the files that `cfgctl apply` has written there.
+pub const APPLIED_PREFIX: &str = "/_cfgstore/env/applied/";
+/// Followed by a key. It has that key's description.
+pub const DESCRIBED_PREFIX: &str = "/_cfgstore/env/described/";
+/// Followed by the name of an environment. It has the record of the last import.
+pub const IMPORTED_PREFIX: &str = "/_cfgstore/env/imported/";
 /// Followed by the hash of an invitation's secret.
 pub const INVITE_PREFIX: &[u8] = b"/_cfgstore/invite/";
 /// The tokens and identities of a cluster that hosts join.

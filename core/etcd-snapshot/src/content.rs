@@ -34,6 +34,8 @@ pub(crate) const META_CONSISTENT_INDEX: &[u8] = b"consistent_index";
 pub(crate) const META_TERM: &[u8] = b"term";
 /// cfgstore's key for [`SnapshotSource::cluster_id`].
 pub(crate) const META_CLUSTER_ID: &[u8] = b"cfgstore_cluster_id";
+/// cfgstore's key for [`Loaded::asks_for_jump`](crate::Loaded::asks_for_jump). Its value is its version, 1.
+pub(crate) const META_JUMP: &[u8] = b"cfgstore_jump";
 pub(crate) const META_CONF_STATE: &[u8] = b"confState";
 pub(crate) const META_STORAGE_VERSION: &[u8] = b"storageVersion";
 pub(crate) const META_SCHEDULED_COMPACTION: &[u8] = b"scheduledCompactRev";

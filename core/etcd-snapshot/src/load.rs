@@ -15,8 +15,8 @@ use crate::bolt::cursor::{Bucket, Entry};
 use crate::bolt::file::BoltFile;
 use crate::content::{
     BUCKET_CHANGES, BUCKET_KEY, BUCKET_LEASE, BUCKET_META, BUCKET_NODES, BUCKET_RULES, KeyValue,
-    META_CLUSTER_ID, META_FINISHED_COMPACTION, META_SCHEDULED_COMPACTION, RULES_REVISION, Revision,
-    decode_lease, decode_revision_key,
+    META_CLUSTER_ID, META_FINISHED_COMPACTION, META_JUMP, META_SCHEDULED_COMPACTION, RULES_REVISION,
+    Revision, decode_lease, decode_revision_key,
 };
 use crate::error::SnapshotError;
 
@@ -44,7 +44,7 @@ pub struct SnapshotStatus {
 }
 
 /// The result of loading a snapshot.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Loaded {
     /// The state.
     pub store: Store,
@@ -52,6 +52,9 @@ pub struct Loaded {
     pub source: Ancestor,
     /// Number of keys whose lease is missing from the file. They are loaded without a lease.
     pub detached_keys: usize,
+    /// Whether the file says that a restore is to skip revisions. Those of etcd, and of releases before 0.7.0, restore
+    /// with all their old revisions.
+    pub asks_for_jump: bool,
 }
 
 impl SnapshotFile {
@@ -214,6 +217,7 @@ impl SnapshotFile {
                 backup: u64::from(self.status()?.hash),
             },
             detached_keys: survey.detached.len(),
+            asks_for_jump: has_history && self.has_jump_mark()?,
         })
     }
 
@@ -358,6 +362,15 @@ impl SnapshotFile {
             Ok(())
         })?;
         Ok(cluster_id)
+    }
+
+    fn has_jump_mark(&self) -> Result<bool, SnapshotError> {
+        let mut has_mark = false;
+        self.decode_all(BUCKET_META, |key, _| {
+            has_mark |= key == META_JUMP;
+            Some(())
+        })?;
+        Ok(has_mark)
     }
 
     fn leases(&self) -> Result<HashMap<i64, LeaseView>, SnapshotError> {

@@ -12,8 +12,8 @@ use crate::bolt::write::{Layout, PAGE_BYTES, Pages, Tree};
 use crate::content::{
     BUCKET_CHANGES, BUCKET_KEY, BUCKET_LEASE, BUCKET_MEMBERS, BUCKET_META, BUCKET_NODES, BUCKET_RULES,
     EMPTY_BUCKETS, Entries, KeyValue, META_CLUSTER_ID, META_CONF_STATE, META_CONSISTENT_INDEX,
-    META_FINISHED_COMPACTION, META_SCHEDULED_COMPACTION, META_STORAGE_VERSION, META_TERM, RULES_REVISION,
-    Revision, STORAGE_VERSION, SnapshotSource, encode_lease, encode_revision_key,
+    META_FINISHED_COMPACTION, META_JUMP, META_SCHEDULED_COMPACTION, META_STORAGE_VERSION, META_TERM,
+    RULES_REVISION, Revision, STORAGE_VERSION, SnapshotSource, encode_lease, encode_revision_key,
 };
 
 /// A state prepared for writing as an etcd snapshot file, whose size is known in advance.
@@ -221,6 +221,7 @@ fn meta(state: &State, source: &SnapshotSource) -> Entries {
     ];
     if source.cluster_id != 0 {
         entries.push((META_CLUSTER_ID.to_vec(), source.cluster_id.to_be_bytes().to_vec()));
+        entries.push((META_JUMP.to_vec(), vec![1]));
     }
     if state.compact_revision() > 0 {
         for name in [META_SCHEDULED_COMPACTION, META_FINISHED_COMPACTION] {

@@ -52,6 +52,9 @@ pub struct Node {
     /// Until a restored member has registered itself: the machines that the store before the restore knew.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub machines_before_restore: BTreeMap<String, MissingMachine>,
+    /// Until a restored member has registered itself: the members that will join it by themselves.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub returning_members: Option<ReturningMembers>,
     /// Whether this member has stopped because a restored cluster has replaced its own. Its data may be the only copy
     /// of the writes since the backup.
     #[serde(default)]
@@ -64,6 +67,15 @@ pub struct Node {
     /// host has joined with it, or `cfgctl join` has overruled it. It is empty before that.
     #[serde(default)]
     pub environment_token: String,
+}
+
+/// The members of a cluster that have agreed to follow its restore.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ReturningMembers {
+    /// See [`Keychain::token_after_restore`].
+    pub nonce: u64,
+    /// Their names.
+    pub names: Vec<String>,
 }
 
 impl Node {

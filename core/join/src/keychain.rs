@@ -14,7 +14,7 @@ use cfgstore_client::Result;
 use cfgstore_tls::{CLOCK_TOLERANCE, PrivateKey, PublicKey, Subject, UnverifiedCertificate};
 use serde::{Deserialize, Serialize};
 
-use crate::{Address, internal};
+use crate::{Address, Kind, Token, internal};
 
 /// A host name that only members have in their certificates. A member's peer port accepts only certificates with this
 /// name.
@@ -171,6 +171,24 @@ impl Keychain {
     pub fn sign_claim(&self, claim: &str) -> Result<crate::pb::KeyProof> {
         let (_, key) = self.issuing_authority()?;
         crate::enroll::sign_proof_with_key(&key, claim)
+    }
+
+    /// Returns the token with which the member `name` joins the cluster that is restored at `endpoint`. Every member can
+    /// derive it from the CA's private key and the restore's `nonce`, so it is never sent or stored.
+    pub fn token_after_restore(&self, nonce: u64, name: &str, endpoint: &str) -> Result<Token> {
+        let (_, key) = self.issuing_authority()?;
+        let input = format!("cfgstore token after restore {nonce} {name} {}", key.pem());
+        let hash = cfgstore_tls::fingerprint(input.as_bytes());
+        let byte_at =
+            |index: usize| u8::from_str_radix(&hash[2 * index..][..2], 16).expect("it is hexadecimal");
+        // During a rotation, only the previous CA verifies every member.
+        let authority = self.authorities.trusted().next_back().unwrap_or_default();
+        Ok(Token::new(
+            Kind::Member,
+            vec![endpoint.to_owned()],
+            authority,
+            std::array::from_fn(byte_at),
+        ))
     }
 
     /// Returns whether a certificate needs renewal, because half of its life is over, or it is not from the issuing CA.

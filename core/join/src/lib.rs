@@ -19,7 +19,7 @@ use cfgstore_client::{Error, ErrorKind, Result};
 pub use address::{Address, dial};
 pub use cfgstore_client::token::{Kind, Token};
 pub use cfgstore_proto::cfgstore::v1 as pb;
-pub use folder::{IdentityFolder, Node};
+pub use folder::{IdentityFolder, Node, ReturningMembers};
 pub use keychain::{Authorities, Keychain, MEMBER_HOST, is_past_half_lifetime};
 pub use unheard::MissingMachine;
 

@@ -60,6 +60,16 @@ pub struct LeaveClusterRequest {
     pub force: bool,
 }
 
+/// The request of `restore`, which switches to the store that `cfgctl` has staged.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RestoreRequest {
+    /// The server's hash of its access and variables, from before `cfgctl` has merged them into that store.
+    pub kept_hash: Option<u64>,
+    /// Whether the other members are to join the restored cluster.
+    pub takes_members_along: bool,
+}
+
 /// Disables the web console when a host changes its cluster, so that a console that was enabled for one cluster is not
 /// open on the next.
 pub fn disable_console(data_dir: &Path) {
@@ -102,6 +112,10 @@ pub struct RoleChangeResponse {
     pub rotation_failure: Option<String>,
     /// Warnings about steps that the call could not complete.
     pub warnings: Vec<String>,
+    /// After `restore`: whether nothing has happened, because access or variables have changed since the merge.
+    pub is_outdated: bool,
+    /// After `restore`: the members that will join the restored cluster by themselves.
+    pub returning_members: Vec<String>,
 }
 
 impl RoleChangeResponse {

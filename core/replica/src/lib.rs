@@ -77,6 +77,7 @@ pub use fatal::FatalHook;
 pub use health::Stall;
 pub use leadership::Mandate;
 pub use member::{Applied, Member};
+pub use open::stored::{StoredMember, read_stored};
 pub use peer::notices::Notices;
 pub use raft::network::ALREADY_LOGGED;
 pub use restore::{RestoredMember, read_restored, restore};

@@ -6,6 +6,7 @@ mod monitor;
 mod recover;
 mod replay;
 pub(crate) mod restart;
+pub(crate) mod stored;
 
 use std::sync::Arc;
 use std::time::Duration;

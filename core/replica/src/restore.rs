@@ -26,7 +26,7 @@ use crate::wal::log::LogSettings;
 
 /// Log id of the restored state. It sorts after the first entry of an empty member (term 0, with that member
 /// as the leader) and before every entry of an elected leader.
-const RESTORED: LogId = LogId {
+pub(crate) const RESTORED: LogId = LogId {
     term: 0,
     leader: u64::MAX,
     index: 1,

@@ -26,6 +26,8 @@ pub const CHECKS_KEY: &str = "/_cfgstore/env/master";
 /// The prefix of the store keys under which the data keys are kept. The environment's name follows it. The value has
 /// one envelope on each line, and the last holds the current data key.
 pub const DATA_KEYS_PREFIX: &str = "/_cfgstore/env/keys/";
+/// Holds the check of the master key whose recovery key the administrator has saved.
+pub const SAVED_CHECK_KEY: &str = "/_cfgstore/env/saved";
 
 const MAX_FILE_BYTES: u64 = 16 << 10;
 /// Each master key is a keyring of its own, in which it has this id.

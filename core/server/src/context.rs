@@ -5,6 +5,7 @@
 //! replicated, so all members reject the same commands from the same log entry on.
 
 mod propose;
+pub(crate) mod restore_notice;
 pub(crate) mod split;
 pub(crate) mod term;
 mod tree_writes;

@@ -62,6 +62,7 @@ pub use auth::{AuthSettings, Jwt, TokenKind};
 pub use config::discovery::cluster_discovery;
 pub use config::{AutoCompaction, BOUNDED_REVISIONS, Config, DEFAULT_SECRETS_DIR, MirrorUse};
 pub use context::Context;
+pub use context::restore_notice::RestoreNotice;
 pub use embedded::thread::ServerThread;
 pub use features::change_sets::role_guard::is_store_unwritten;
 pub use features::join::records::permanent_records;

@@ -27,6 +27,7 @@
 //! `change_log/eviction.rs` decides whose changes a full change log loses.
 
 mod alarm;
+mod amend;
 mod auth;
 mod btree;
 mod budget;

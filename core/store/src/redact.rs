@@ -106,16 +106,22 @@ impl State {
         }
         txn::execute(&mut Writer::new(self, by), &redaction.txn, &path);
 
+        let keys = BTreeSet::from_iter(redaction.keys.iter().map(|key| &key[..]));
+        self.erase_old_values(&keys, redaction.values);
+        Ok(())
+    }
+
+    /// Replaces the old values of keys with placeholders.
+    pub(crate) fn erase_old_values(&mut self, keys: &BTreeSet<&[u8]>, values: RedactionScope) {
         // The old values are looked up in a copy, while this state changes.
         let before = self.clone();
-        let keys = BTreeSet::from_iter(redaction.keys.iter().map(|key| &key[..]));
 
         // In the watch history, an old value is stored with the record that has replaced it, its `successor`. So walk
         // through each key's versions, the newest first, and replace the previous value of each.
         let versions = |key: &&[u8]| successors(before.newest(key), |record| before.predecessor(record));
         for successor in keys.iter().flat_map(versions) {
             if let Some(old) = before.previous(successor)
-                && before.should_redact(old, redaction.values)
+                && before.should_redact(old, values)
             {
                 let new = with_placeholder(old);
                 self.size_bytes = self.size_bytes + record_cost_bytes(&new) - record_cost_bytes(old);
@@ -127,11 +133,9 @@ impl State {
 
         // Then do the same in the change log.
         let logged = before.all_logged_changes().map(|change| &change.record);
-        let old = logged
-            .filter(|record| keys.contains(record.key()) && before.should_redact(record, redaction.values));
+        let old = logged.filter(|record| keys.contains(record.key()) && before.should_redact(record, values));
         self.change_log
             .replace_values(old.map(with_placeholder), self.feature_level);
-        Ok(())
     }
 }
 

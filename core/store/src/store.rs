@@ -70,18 +70,7 @@ impl Store {
         command: &Command,
     ) -> Result<Outcome, CommandError> {
         // A command that fails also raises the level, because it is in the log that every member must decode.
-        let level = FeatureLevel::raised_by(caller, command);
-        if level >= FeatureLevel::ServerKeys && self.state.feature_level < level {
-            self.state.clear_server_keys(level, time_unix_ms);
-            if level >= FeatureLevel::Sites && self.state.reveals.is_none() {
-                self.state.start_reveals(time_unix_ms);
-            }
-        }
-        self.state.feature_level = self.state.feature_level.max(level);
-        if level >= FeatureLevel::Releases {
-            self.state.load_releases();
-            self.state.load_read_only_variables();
-        }
+        self.raise_level(FeatureLevel::raised_by(caller, command), time_unix_ms);
         check(command, &CheckLimits::NONE)?;
         self.state.authorize(caller, command)?;
         self.check_alarms(command)?;
@@ -132,6 +121,21 @@ impl Store {
                 self.state.rules.notification_progress(progress, revision)?;
                 Ok(Outcome::Rules)
             }
+        }
+    }
+
+    #[inline]
+    pub(crate) fn raise_level(&mut self, level: FeatureLevel, time_unix_ms: i64) {
+        if level >= FeatureLevel::ServerKeys && self.state.feature_level < level {
+            self.state.clear_server_keys(level, time_unix_ms);
+            if level >= FeatureLevel::Sites && self.state.reveals.is_none() {
+                self.state.start_reveals(time_unix_ms);
+            }
+        }
+        self.state.feature_level = self.state.feature_level.max(level);
+        if level >= FeatureLevel::Releases {
+            self.state.load_releases();
+            self.state.load_read_only_variables();
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{ArgGroup, Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 
 use super::{Intent, Placement, SourceSecurity};
 
@@ -23,13 +23,14 @@ pub enum BackupCommand {
         /// The backup that you have copied, as `backup create` or `backup list` names it
         file: PathBuf,
     },
-    /// Restore one prefix, a standalone host, or the first member of a lost cluster
+    /// Restore one prefix, a single host or a cluster
     ///
-    /// Without --prefix, the backup replaces this host's store. The name, address and ports default to those of the
-    /// member in the backup that has this machine's address.
+    /// Without --prefix, the backup replaces this host's store. The other members of a working cluster follow by
+    /// themselves. The name, address and ports default to those of the member in the backup that has this machine's
+    /// address.
     ///
-    /// Linked sites get the backup's variables within seconds. To save newer ones, first run `env export --host-copy`
-    /// on one of their hosts. Afterwards, `env export --before-restore` prints them there for 7 days.
+    /// The deletions of users, the revocations and the rotations since the backup stay, and so do the hosts that have
+    /// joined. If variables differ from the backup, the command asks which ones the sites are to have.
     Restore(BackupRestore),
     /// Restore a backup into a temporary directory, and decrypt its secrets; exit with 0 if that works
     Verify(BackupVerify),
@@ -53,7 +54,7 @@ pub struct BackupVerify {
     .requires("prefix").conflicts_with_all(OF_WHOLE_RESTORE)))]
 pub struct BackupRestore {
     /// The backup or snapshot [default: the newest, or the newest that has the prefix; while the store works, those
-    /// that followed a change of variables come last]
+    /// that followed a change of variables or access come last]
     pub file: Option<PathBuf>,
     /// Write only this folder or key into the running store, and delete nothing
     #[arg(long, conflicts_with_all = OF_WHOLE_RESTORE)]
@@ -61,6 +62,9 @@ pub struct BackupRestore {
     /// Only show the changes of --prefix; exit with 1 if there are any, otherwise with 0
     #[arg(long, conflicts_with = "propose")]
     pub dry_run: bool,
+    /// The variables that the sites get where they differ from the backup; --yes does not choose
+    #[arg(long, value_name = "WHICH")]
+    pub variables: Option<RestoredVariables>,
     #[command(flatten)]
     pub intent: Intent,
     #[command(flatten)]
@@ -71,6 +75,14 @@ pub struct BackupRestore {
     /// The file from `cfgctl env recovery-key`, without which secrets stay locked on a new machine
     #[arg(long, value_name = "FILE")]
     pub recovery_key: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+pub enum RestoredVariables {
+    /// Keep the variables and environments as they are
+    Current,
+    /// Return to those of the backup
+    Backup,
 }
 
 #[derive(Debug, Subcommand)]
@@ -116,6 +128,9 @@ pub struct Restore {
     /// The file from `cfgctl env recovery-key`, without which secrets stay locked
     #[arg(long, value_name = "FILE")]
     pub recovery_key: Option<PathBuf>,
+    /// The variables that running sites get where theirs differ from the snapshot. Use the same for all members
+    #[arg(long, value_name = "WHICH")]
+    pub variables: Option<RestoredVariables>,
     /// Name of the member
     #[arg(long, default_value = "default")]
     pub name: String,
@@ -138,6 +153,9 @@ pub struct Restore {
     pub skip_hash_check: bool,
     /// Raise the revision by this amount, which should exceed the number of writes since the snapshot, so that
     /// no client sees the revision fall. Requires --mark-compacted. Use the same amount for all members
+    ///
+    /// With 0, a snapshot of cfgstore jumps by itself: to a revision from the clock, or by a billion with
+    /// --initial-cluster. One of etcd does not.
     ///
     /// Include the bumps of earlier restores since the snapshot. A billion covers a week of 1,600 writes per
     /// second. Keys keep their own revisions.

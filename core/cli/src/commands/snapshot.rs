@@ -4,21 +4,23 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
 
-use cfgstore_backup::{RevisionJump, read_recovery_key};
+use cfgstore_backup::{Present, RevisionJump, StoreOverview, default_dir, read_recovery_key};
 use cfgstore_client::{Client, cause};
-use cfgstore_etcd_snapshot::SnapshotFile;
+use cfgstore_etcd_snapshot::{Loaded, SnapshotFile};
 use cfgstore_os::StagedFile;
 use cfgstore_replica::{Bootstrap, MemberConfig, initial_cluster};
 use cfgstore_site::access::OutputFolder;
 use cfgstore_site::application::check_export_folder;
+use cfgstore_store::REVISION_BUMP;
 use serde_json::json;
 
 use crate::arguments::{Connection, Restore, SnapshotCommand};
 use crate::clients::connect_without_starting;
 use crate::failure::Failure;
 use crate::output::{Output, human_bytes};
-use crate::print::restore::{warn_of_encryption_keys, warn_of_restored_users};
+use crate::print::restore::{describe_kept, warn_of_encryption_keys, warn_of_unknown_changes};
 use crate::progress::Progress;
+use crate::steps::restore::{Keys, merge};
 
 pub async fn run(
     connection: &Connection,
@@ -113,49 +115,48 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
         .as_deref()
         .map(read_recovery_key)
         .transpose()?;
-    let mut config = MemberConfig::new(data_dir);
-    config.name = restore.name.clone();
-    if let Some(list) = &restore.initial_cluster {
-        let members = initial_cluster::parse(list)
-            .map_err(|reason| Failure::invalid(format!("--initial-cluster {reason}")))?;
-        let own = members.iter().find(|member| member.name == restore.name);
-        config.peer_urls = if restore.initial_advertise_peer_urls.is_empty() {
-            own.map(|member| member.peer_urls.clone()).unwrap_or_default()
-        } else {
-            restore
-                .initial_advertise_peer_urls
-                .iter()
-                .map(|url| trimmed(url))
-                .collect()
-        };
-        config.bootstrap = Bootstrap::New {
-            members,
-            token: restore.initial_cluster_token.clone(),
-        };
-    }
+    let config = member_config(restore, data_dir)?;
     let progress = Progress::spinner(output, "Reading the snapshot");
     let keys = recovery_key.clone().unwrap_or_default();
     let loaded = cfgstore_backup::open(&restore.file, restore.skip_hash_check, &keys)?
         .1
         .load()?;
     drop(progress);
-    let mut restored = cfgstore_backup::Restore::new(loaded, recovery_key, Default::default())?;
+    let keys = Keys {
+        recovery_key,
+        local: Default::default(),
+    };
+    // Each member of a cluster has other backups, and all must get the same store.
+    let mut present = Present::default();
+    if restore.initial_cluster.is_none() {
+        let host = StoreOverview {
+            data_dir: data_dir.to_owned(),
+            backup_dir: default_dir(data_dir),
+            ..StoreOverview::default()
+        };
+        present = Present::find(&loaded, &restore.file, &host, &keys.all())?;
+    }
+    let jump = choose_jump(restore, &loaded, &present);
+    if jump.is_none() && (restore.initial_cluster.is_some() || loaded.source.cluster_id != 0) {
+        output.warn(
+            "warning: revisions will repeat if the store has gone on since this snapshot, so restart etcd's clients, which \
+             would miss changes, or restore with --bump-revision and --mark-compacted",
+        );
+    }
+    let is_cluster = false;
+    let mut variables = restore.variables;
+    let (mut restored, kept) = merge(loaded, &present, &mut variables, is_cluster, &keys)?;
+
     let progress = Progress::spinner(output, "Writing the data directory");
-    let member = restored.write(RevisionJump::By(restore.bump_revision), &config)?;
+    let member = restored.write(jump.unwrap_or(RevisionJump::By(0)), &config)?;
     drop(progress);
     warn_of_encryption_keys(&restored, output);
-    warn_of_restored_users(&restored, output);
+    warn_of_unknown_changes(&restored, &present, output);
     let state = restored.loaded.store.state();
     if restore.initial_cluster.is_some() && !state.auth().is_enabled() {
         output.warn(
             "warning: authentication is off in this snapshot, so the members lock the ports that other machines \
              can reach, or admit everybody with --allow-anonymous",
-        );
-    }
-    if restore.initial_cluster.is_some() && restore.bump_revision == 0 {
-        output.warn(
-            "warning: revisions will repeat, so restart etcd's clients, which would miss changes, or restore with \
-             --bump-revision and --mark-compacted",
         );
     }
     let cluster_id = state.cluster_id(member.group_id);
@@ -176,8 +177,48 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
         "member_id": format!("{:x}", member.member_id),
         "cluster_id": format!("{:x}", cluster_id),
         "group_id": format!("{:x}", member.group_id),
+        "kept": kept,
     });
-    output.print(text, json)
+    output.print([vec![text], describe_kept(&kept)].concat().join("\n"), json)
+}
+
+/// Returns the settings of the member whose data directory is created.
+fn member_config(restore: &Restore, data_dir: &Path) -> Result<MemberConfig, Failure> {
+    let mut config = MemberConfig::new(data_dir);
+    config.name = restore.name.clone();
+    if let Some(list) = &restore.initial_cluster {
+        let members = initial_cluster::parse(list)
+            .map_err(|reason| Failure::invalid(format!("--initial-cluster {reason}")))?;
+        let own = members.iter().find(|member| member.name == restore.name);
+        config.peer_urls = if restore.initial_advertise_peer_urls.is_empty() {
+            own.map(|member| member.peer_urls.clone()).unwrap_or_default()
+        } else {
+            restore
+                .initial_advertise_peer_urls
+                .iter()
+                .map(|url| trimmed(url))
+                .collect()
+        };
+        config.bootstrap = Bootstrap::New {
+            members,
+            token: restore.initial_cluster_token.clone(),
+        };
+    }
+    Ok(config)
+}
+
+/// Returns how many revisions the restored store skips, or `None` if it goes on from the snapshot's last one.
+fn choose_jump(restore: &Restore, loaded: &Loaded, present: &Present) -> Option<RevisionJump> {
+    if restore.bump_revision > 0 {
+        return Some(RevisionJump::By(restore.bump_revision));
+    }
+    // Members that are restored one by one must agree, so neither a clock nor their other files may count.
+    if restore.initial_cluster.is_some() {
+        let is_of_etcd = loaded.source.cluster_id == 0;
+        return (!is_of_etcd).then_some(RevisionJump::By(REVISION_BUMP));
+    }
+    let jumps = loaded.asks_for_jump || present.source().is_some();
+    jumps.then_some(RevisionJump::Beyond(present.highest_revision()))
 }
 
 fn trimmed(url: &str) -> String {

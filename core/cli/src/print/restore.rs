@@ -1,4 +1,4 @@
-//! The warnings that `snapshot restore` and `backup restore` share. Each says what a restored store loses or brings
+//! The messages that `snapshot restore` and `backup restore` share. Each says what a restored store keeps, loses or brings
 //! back, and what the operator should do about it.
 //!
 //! An environment holds the variables of one application. A site is a directory on some host that is linked to an
@@ -7,9 +7,9 @@
 
 use std::collections::BTreeSet;
 
+use cfgstore_backup::{Kept, KeptChange, Present, Unreadable};
 use cfgstore_common::join_abbreviated;
 use cfgstore_join::{HOST_USER_PREFIX, Node};
-use cfgstore_link_values::disk::DISPLACED_RETENTION_DAYS;
 use cfgstore_links::file;
 use cfgstore_os::Machine;
 
@@ -33,9 +33,14 @@ pub fn warn_of_encryption_keys(restore: &cfgstore_backup::Restore, output: &mut 
     }
 }
 
-/// Warns that the backup's users return. The present store may be lost, so nobody can tell which of them were deleted
-/// since the backup.
-pub fn warn_of_restored_users(restore: &cfgstore_backup::Restore, output: &mut Output) {
+/// Warns of the changes since the backup that the restore undoes, because nothing on this machine knows of them.
+pub fn warn_of_unknown_changes(restore: &cfgstore_backup::Restore, present: &Present, output: &mut Output) {
+    for Unreadable { path, reason } in &present.unreadable {
+        output.warn(&format!(
+            "warning: {} cannot be read, so nothing is kept from it: {reason}",
+            path.display()
+        ));
+    }
     let state = restore.loaded.store.state();
     let names = state.auth().users().map(|(name, _)| name.to_string());
     let (hosts, people): (Vec<_>, Vec<_>) = names
@@ -43,35 +48,42 @@ pub fn warn_of_restored_users(restore: &cfgstore_backup::Restore, output: &mut O
         .partition(|name| name.starts_with(HOST_USER_PREFIX));
 
     // The users of machines alone deserve no warning, because each member that has joined has one.
-    if !people.is_empty() {
+    if !people.is_empty() && present.source().is_none() {
         output.warn(&format!(
-            "warning: this brings back the backup's users ({}) with their logins, rights and tokens; afterwards, repeat \
-             each `user delete`, `token revoke` and `cluster remove` since the backup",
+            "warning: no later state of the store is here, so this brings back the backup's users ({}) with their \
+             logins, rights and tokens; afterwards, repeat each `user delete`, `token revoke` and `cluster remove` \
+             since the backup",
             join_abbreviated(people.into_iter().chain(hosts))
         ));
     }
 }
 
-/// Warns that sites return to the backup's variables. A restore on a new machine cannot compare these with the values
-/// on which the sites run, because only the sites' hosts know those.
-pub fn warn_of_reverted_site_variables(restore: &cfgstore_backup::Restore, output: &mut Output) {
-    let names = format_environment_names(restore);
-    if !names.is_empty() {
-        output.warn(&format!(
-            "warning: the sites of {names} return to the backup's values once their hosts reach this machine; if a variable has changed \
-             since, run `sudo cfgctl env export ENV --host-copy -o last.env` on such a host before that, and import that file here with --before-restore. {}",
-            how_to_recover_newer_values()
-        ));
+/// Returns the lines that say which changes since the backup a restore has kept.
+pub fn describe_kept(kept: &Kept) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (change, names) in &kept.0 {
+        let label = match change {
+            KeptChange::Authentication => "authentication",
+            KeptChange::DeletedUsers => "deleted users",
+            KeptChange::ChangedPasswords => "changed passwords of",
+            KeptChange::RevokedRoles => "revoked roles of",
+            KeptChange::DeletedRoles => "deleted roles",
+            KeptChange::NarrowedRoles => "narrowed roles",
+            KeptChange::EndedTokens => "revoked or ended tokens",
+            KeptChange::EndedLogins => "ended logins of",
+            KeptChange::RemovedMachines => "removed machines",
+            KeptChange::JoinedMachines => "machines that have joined",
+            KeptChange::RotatedKeys => "rotations of",
+            KeptChange::RedactedKeys => "redactions of",
+            KeptChange::EncryptedKeys => "the encryption of",
+            KeptChange::Variables => "the current variables",
+        };
+        lines.push(format!("  {label}: {}", join_abbreviated(names.iter().cloned())));
     }
-}
-
-/// Says how to get back the values that are newer than the backup. A restore may run without asking for confirmation,
-/// so its warnings must also help somebody who reads them when it is done.
-pub fn how_to_recover_newer_values() -> String {
-    Machine::detect().adapt_hint(&format!(
-        "Afterwards, a host that links them has its newer values for {DISPLACED_RETENTION_DAYS} days: \
-         `sudo cfgctl env export ENV --before-restore` prints them there, and `cfgctl env status ENV` says how they return"
-    ))
+    if !lines.is_empty() {
+        lines.insert(0, "Kept from after the backup:".to_owned());
+    }
+    lines
 }
 
 /// Warns of the machines that have not reported to the restored store yet, for which `env status` will wait. `first` is

@@ -13,6 +13,7 @@ pub mod left_behind;
 pub mod local;
 pub mod lost_schedules;
 pub mod restart;
+pub mod restore;
 pub mod siblings;
 pub mod tokens;
 pub mod unlaunched;

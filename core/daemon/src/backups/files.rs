@@ -65,6 +65,7 @@ impl BackupFiles {
         let mut manifest = Manifest {
             time_ms: now_unix_ms() as i64,
             hook: hook_program.map(str::to_owned),
+            access_hash: cfgstore_backup::access_hash(state),
             is_manual_cluster: config.node.is_none() && !config.peer_urls.is_empty(),
             ..Manifest::default()
         };

@@ -1,7 +1,7 @@
 //! Decides when a member takes a backup, runs the hook `--on-backup` that copies it elsewhere, and reports problems.
 //!
 //! A backup has a *kind*, which says why it was taken: by the schedule, after a change of the cluster's machines or
-//! tokens, after a change of an environment's variables, or by a command. The files are the only lasting record, so
+//! tokens, after another change of access, after a change of an environment's variables, or by a command. The files are the only lasting record, so
 //! each decision starts from them.
 
 mod copied;
@@ -17,7 +17,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cfgstore_backup::{
-    Backup, StoreOverview, VARIABLES_BACKUP_KIND, WARNING_PREFIX, default_dir, list_backups, read_archive,
+    ACCESS_BACKUP_KIND, Backup, StoreOverview, VARIABLES_BACKUP_KIND, WARNING_PREFIX, default_dir,
+    list_backups, read_archive,
 };
 use cfgstore_common::IgnorePoison;
 use cfgstore_join::{HOST_USER_PREFIX, now};
@@ -47,6 +48,14 @@ const SCHEDULED: &str = "scheduled";
 const MEMBERSHIP: &str = "membership";
 /// A backup of this kind was taken without a majority, so its data may be of any age.
 const UNCONFIRMED: &str = "unconfirmed";
+
+/// Changes with every write, and with every change of users and roles, which has no revision.
+#[derive(Clone, Copy, PartialEq)]
+struct StoreVersion {
+    revision: i64,
+    auth_revision: u64,
+    is_auth_enabled: bool,
+}
 
 /// The background tasks that take and copy one member's backups.
 pub(crate) struct Backups {
@@ -101,7 +110,6 @@ pub(crate) async fn build_overview(
     overview.cluster_id = member.cluster_id();
     overview.revision = state.revision();
     overview.environments = state.environments().map(ToString::to_string).collect();
-    overview.variables = hash_newest_variables(&state);
 
     // Each joined machine has a user, and those that are no members are application hosts.
     let joined = state
@@ -112,7 +120,14 @@ pub(crate) async fn build_overview(
     overview.hosts = hosts.map(str::to_owned).collect();
     overview.machines = cfgstore_server::known_machines(&state);
 
+    let others = members
+        .iter()
+        .filter(|other| other.started && other.id != member.status().member_id);
+    overview.other_members = others.map(|other| other.name.clone()).collect();
+
     overview.is_cut_off = !backups.is_confirmed_by_majority().await;
+    let hashing = backups.run_blocking(|files| Ok(cfgstore_backup::kept_hash(&files.ctx.member.state())));
+    overview.kept_hash = hashing.await.ok();
     if !overview.is_cut_off {
         overview.members = members
             .iter()
@@ -122,25 +137,6 @@ pub(crate) async fn build_overview(
         overview.voters = voters.flat_map(|voter| voter.peer_urls).collect();
     }
     overview
-}
-
-/// Returns the keys of the variables that were written last, each with a hash of its value.
-fn hash_newest_variables(state: &cfgstore_store::State) -> Vec<(String, u64)> {
-    const MAX_VARIABLES: usize = 1_000;
-    let mut records = Vec::from_iter(
-        state
-            .environments()
-            .flat_map(|environment| state.variables(environment)),
-    );
-    records.sort_by_key(|record| std::cmp::Reverse(record.mod_revision()));
-    records
-        .iter()
-        .take(MAX_VARIABLES)
-        .map(|record| {
-            let key = String::from_utf8_lossy(record.key()).into_owned();
-            (key, cfgstore_common::fnv1a(record.value()))
-        })
-        .collect()
 }
 
 /// Returns when a backup was taken, in Unix seconds.
@@ -267,13 +263,13 @@ impl Backups {
         self.set_problem("hook", None);
     }
 
-    /// Takes the scheduled backups, and those after a change of the cluster's machines or tokens.
+    /// Takes the scheduled backups, and those after a change of access.
     async fn run_schedule(&self) {
         let mut delay = POLL_INTERVAL;
-        let mut checked_revision = 0;
+        let mut checked = None;
         while !self.interval.is_zero() {
             let started = Instant::now();
-            let problem = self.back_up_if_due(&mut checked_revision).await.err();
+            let problem = self.back_up_if_due(&mut checked).await.err();
             // After a failure, the pause doubles. After a success, it is as long as the work was, so that backups take
             // at most half of the time, however often hosts join.
             delay = if problem.is_some() {
@@ -287,43 +283,53 @@ impl Backups {
         }
     }
 
-    /// Takes a backup if the interval has passed, or if the cluster's machines or tokens differ from those in the
-    /// newest backup. `checked_revision` is the last revision at which no backup was needed. While the store stays at
-    /// that revision, the newest backup need not be read again.
-    async fn back_up_if_due(&self, checked_revision: &mut i64) -> Result<(), String> {
+    /// Takes a backup if the interval has passed, or if the machines or the access differ from those in the newest
+    /// backup. `checked` is the last version of the store that needed no backup. While the store stays at that version,
+    /// the newest backup need not be read again.
+    async fn back_up_if_due(&self, checked: &mut Option<StoreVersion>) -> Result<(), String> {
         let backups = self.run_blocking(BackupFiles::list_backups).await?;
         let state = self.files.ctx.member.state();
-        let revision = state.revision();
+        let version = Some(StoreVersion {
+            revision: state.revision(),
+            auth_revision: state.auth().revision(),
+            is_auth_enabled: state.auth().is_enabled(),
+        });
         let newest = backups.iter().find(|backup| backup.kind != UNCONFIRMED);
         self.state
             .send_modify(|state| state.newest = newest.map(backup_time_secs));
 
         let is_recent = |backup: &Backup| backup.kind == SCHEDULED && backup_age(backup) < self.interval;
         let is_due = !backups.iter().any(is_recent);
-        if self.is_store_unused() || (!is_due && revision == *checked_revision) {
+        if self.is_store_unused() || (!is_due && version == *checked) {
             return Ok(());
         }
 
         // Without a backup, the path is empty and fails to open. Like an unreadable backup, that counts as a change.
         let newest_file = newest.map(|backup| backup.file.clone()).unwrap_or_default();
-        let is_needed = self.run_blocking(move |files| {
+        let needed_kind = self.run_blocking(move |files| {
             let saved = File::open(newest_file).and_then(|file| read_archive(file, None));
             let current = files.build_manifest(&state)?;
-            let has_changed = !saved.is_ok_and(|saved| saved.membership_hash == current.membership_hash);
             // A member that has just joined has not received the data yet.
-            let has_data = current.keychain.is_none() || !current.members.is_empty();
-            Ok((is_due || has_changed) && has_data)
+            if current.keychain.is_some() && current.members.is_empty() {
+                return Ok(None);
+            }
+            Ok(match saved.ok() {
+                _ if is_due => Some(SCHEDULED),
+                Some(saved) if saved.membership_hash == current.membership_hash => {
+                    (saved.access_hash != current.access_hash).then_some(ACCESS_BACKUP_KIND)
+                }
+                _ => Some(MEMBERSHIP),
+            })
         });
-        if !is_needed.await? {
-            *checked_revision = revision;
+        let Some(kind) = needed_kind.await? else {
+            *checked = version;
             return Ok(());
-        }
+        };
 
         // Without a majority, the data may be stale, so the backup waits. That is a problem only once it is well
         // overdue.
         let is_overdue = |backup: &Backup| backup_age(backup).saturating_sub(self.interval) > MAX_RETRY_DELAY;
         if self.is_confirmed_by_majority().await {
-            let kind = if is_due { SCHEDULED } else { MEMBERSHIP };
             self.run_blocking(|files| files.write_backup(kind)).await?;
             self.state.send_modify(|state| state.newest = Some(now()));
         } else if newest.is_some_and(is_overdue) {

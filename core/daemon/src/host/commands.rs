@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 
 use super::settings::is_autostarted;
 use super::wording::{CommandError, request_error, request_error_with_hint};
-use super::{Host, RunningServer, StopReason, join, leave, lost_store};
+use super::{Host, RunningServer, StopReason, join, leave, lost_store, restore};
 use crate::backups::{Backups, build_overview};
 
 /// The allowed lifetimes of a new cluster's certificates.
@@ -47,14 +47,13 @@ pub(super) async fn serve(
     let mut commit = None;
     while let Some(call) = calls.recv().await {
         let _join_guard = match call.name.as_str() {
-            "join" | "leave" => Some(host.join_lock.lock().await),
+            "join" | "leave" | "restore" => Some(host.join_lock.lock().await),
             _ => None,
         };
         let response = handle_call(host, running, backups, &call, &mut commit).await;
         // The caller may have been interrupted, so nobody may get this reply.
         let _ = call.reply.send(response.map_err(status_from_error));
-        // A restore has committed its switch already, so it needs only a restart.
-        if commit.is_some() || data_dir::is_switch_pending(running.data_dir()) {
+        if commit.is_some() {
             break;
         }
     }
@@ -93,7 +92,9 @@ async fn handle_call(
             return super::console::set_enabled(host, running, Some(parse_request(call)?)).await;
         }
         "console/disable" => return super::console::set_enabled(host, running, None).await,
-        "restore" => commit_restore(host, running).await?,
+        "restore" => {
+            *commit = restore::prepare_restore(host, parse_request(call)?, running, &mut changed).await?
+        }
         "create" => *commit = prepare_create(host, running, parse_request(call)?).await?,
         "join" => {
             *commit = join::prepare_join(host, parse_request(call)?, Some(running), &mut changed).await?
@@ -195,27 +196,6 @@ async fn prepare_create(
         check_users()?;
         Ok(data_dir::commit_staged(&staged, ReplaceScope::Staged)?)
     })))
-}
-
-/// Commits the switch to the store that `cfgctl` has restored from a backup, if the server could start with it.
-async fn commit_restore(host: &Host, running: &RunningServer) -> Result<()> {
-    let staged = StagingPurpose::Restore.path(&host.data_dir);
-    let present = host.node()?;
-    if present.is_none() && !running.has_no_peers() {
-        return Err(CommandError::RestoreInManualCluster.into());
-    }
-    let restored = IdentityFolder::of_host(&staged).node().ok();
-    host.build_settings(restored.as_ref()).map_err(request_error)?;
-
-    // Check that the restored member's ports are free, by binding them briefly. Skip that if the running member holds
-    // the same ports.
-    let present_address = present.and_then(|node| node.address);
-    if let Some(wanted) = restored.and_then(|node| node.address)
-        && present_address.is_none_or(|address| address.ports() != wanted.ports())
-    {
-        enroll::bind_member_ports(&wanted).await?;
-    }
-    Ok(data_dir::commit_staged(&staged, ReplaceScope::Store)?)
 }
 
 /// Fails if the store could not become a cluster: it has peers already, has an alarm that blocks writes, or has clients

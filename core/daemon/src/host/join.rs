@@ -141,16 +141,7 @@ pub(super) async fn prepare_join(
     running: Option<&RunningServer>,
     changed: &mut RoleChangeResponse,
 ) -> Result<Option<CommitFn>> {
-    let token = request.checked_token()?;
-    host.flags.check_for_joining().map_err(request_error)?;
-    let attempt = JoinAttempt {
-        cluster: enroll::discover(&token).await?,
-        environment_token: environment_token_id().unwrap_or_default(),
-        host,
-        running,
-        request,
-        token,
-    };
+    let attempt = JoinAttempt::new(host, request, running).await?;
     match host.node()? {
         // A machine without an identity has no previous name or address to inherit.
         None => attempt.enroll_keeping_data_keys(None).await.map(Some),
@@ -158,7 +149,33 @@ pub(super) async fn prepare_join(
     }
 }
 
-impl JoinAttempt<'_> {
+/// Joins the token's cluster with a new identity, whatever this machine has been. Returns the step that completes that.
+pub(super) async fn prepare_new_identity(host: &Host, request: JoinClusterRequest) -> Result<CommitFn> {
+    let no_command = None;
+    JoinAttempt::new(host, request, no_command)
+        .await?
+        .enroll(None)
+        .await
+}
+
+impl<'a> JoinAttempt<'a> {
+    async fn new(
+        host: &'a Host,
+        request: JoinClusterRequest,
+        running: Option<&'a RunningServer>,
+    ) -> Result<JoinAttempt<'a>> {
+        let token = request.checked_token()?;
+        host.flags.check_for_joining().map_err(request_error)?;
+        Ok(JoinAttempt {
+            cluster: enroll::discover(&token).await?,
+            environment_token: environment_token_id().unwrap_or_default(),
+            host,
+            running,
+            request,
+            token,
+        })
+    }
+
     fn is_automatic(&self) -> bool {
         self.running.is_none()
     }

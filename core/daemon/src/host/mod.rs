@@ -10,10 +10,12 @@
 mod automatic;
 mod commands;
 mod console;
+mod follow_restore;
 mod join;
 mod known_clusters;
 mod leave;
 mod lost_store;
+mod restore;
 mod running;
 mod settings;
 mod superseded;
@@ -54,7 +56,7 @@ struct Host {
     /// servers.
     supervisor: Supervisor,
     console: console::Console,
-    /// Held while the host joins or leaves. Such a command may itself remove this member from the cluster, and
+    /// Held while the host joins, leaves or restores. Such a command may itself remove this member from the cluster, and
     /// [`Host::supervise`] must not react to the removal before the command has ended.
     join_lock: tokio::sync::Mutex<()>,
     /// Whether this is a container whose identity the cluster has not confirmed yet. Until then, the identity may be
@@ -126,6 +128,7 @@ async fn run(flags: Flags) -> ServeResult<()> {
             never = Backups::run(backups.as_deref()) => match never {},
             never = console::refresh_periodically(&host, &running) => match never {},
             never = known_clusters::keep_file_updated(&host) => match never {},
+            commit = follow_restore::run(&host, &running) => Ok(StopReason::Switch(commit)),
             reason = commands::serve(&host, &running, backups.as_deref(), &mut calls) => Ok(reason),
         };
 

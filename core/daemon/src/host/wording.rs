@@ -360,3 +360,41 @@ impl From<ConsoleError> for Message {
         }
     }
 }
+
+/// Why the server does not switch to a restored store.
+pub(super) enum RestoreError<'a> {
+    /// Access or variables were changed while the server stopped.
+    ChangedMeanwhile,
+    /// Another member has given notice of a restore.
+    OtherRestore,
+    /// The cluster has not stored the notice.
+    NoNotice { reason: &'a str },
+    /// These members run, or may run, and have not agreed to join the restored cluster.
+    MembersDoNotFollow { names: &'a [String] },
+}
+
+impl From<RestoreError<'_>> for Error {
+    fn from(error: RestoreError<'_>) -> Error {
+        const BY_HAND: &str = "stop the other members, and repeat the command. Then run `cfgctl token create member` here, \
+            and start and `cfgctl join` one member after the other";
+        request_error_with_hint(match error {
+            RestoreError::ChangedMeanwhile => {
+                cause!("nothing is restored, because users, rights or variables have just changed")
+                    .hint("repeat the command")
+            }
+            RestoreError::OtherRestore => {
+                cause!("nothing is restored, because another member is restoring a backup")
+                    .hint("wait until `cfgctl cluster status` shows a healthy cluster")
+            }
+            RestoreError::NoNotice { reason } => {
+                cause!("nothing is restored, because the other members cannot be told: {reason}")
+                    .hint(BY_HAND)
+            }
+            RestoreError::MembersDoNotFollow { names } => cause!(
+                "nothing is restored, because these members are older than 0.7.0 or do not answer: {}",
+                names.join(", ")
+            )
+            .hint(format!("upgrade or repair them. Or {BY_HAND}")),
+        })
+    }
+}

@@ -61,6 +61,7 @@ files! {
     Host HELD_LOCKS "held-locks" "The locks that a stopping server hands over.";
     Host NETWORKED "networked" "Marks a server that has client URLs or is an agent, so that its store is not private.";
     Host KNOWN_CLUSTERS "known-clusters" "The CAs, members and token ids with which a program compares its join token.";
+    Host RESTORE_TOKEN "restore-token" "The token with which a member joins the cluster that another one is restoring.";
     Host CONSOLE "console" "The settings of `cfgctl ui enable`.";
     Host MIRROR "mirror" "The link to the mirror.";
     Host RULE_MIRROR "mirror-for-" "The link to the mirror of an access rule.";

@@ -87,7 +87,7 @@ pub(crate) fn load(
     }
 }
 
-fn empty() -> (Store, Position) {
+pub(super) fn empty() -> (Store, Position) {
     let store = Store::new();
     let position = Position::initial(store.state());
     (store, position)
@@ -219,7 +219,7 @@ impl StateSearch<'_> {
     }
 }
 
-fn position(store: &Store, log_id: Option<LogId>, membership: StoredMembership) -> Position {
+pub(super) fn position(store: &Store, log_id: Option<LogId>, membership: StoredMembership) -> Position {
     Position {
         log_id,
         membership: Arc::new(membership),

@@ -107,6 +107,20 @@ pub(crate) fn read(settings: LogSettings) -> Result<(Log, Defects), OpenError> {
         );
         return Ok((Log::new(settings, active, 1, base, index), Defects::default()));
     }
+    let (mut log, defects) = read_segments(settings, &ids)?;
+    log.spare = left;
+    Ok((log, defects))
+}
+
+/// Reads the log without changing a file, so another process may have it open. It refuses a gap.
+pub(crate) fn inspect(settings: LogSettings) -> Result<Log, OpenError> {
+    let ids = segment_ids(&*settings.disk, &settings.dir)?;
+    let (log, defects) = read_segments(settings, &ids)?;
+    defects.gap.map_or(Ok(log), Err)
+}
+
+fn read_segments(settings: LogSettings, ids: &[u64]) -> Result<(Log, Defects), OpenError> {
+    let dir = settings.dir.clone();
     let mut replay = Replay {
         settings: &settings,
         state: BaseState::default(),
@@ -195,8 +209,7 @@ pub(crate) fn read(settings: LogSettings) -> Result<(Log, Defects), OpenError> {
     let active = active.ok_or_else(|| damaged(&dir, 0, "at least one segment"))?;
     // A crash between a purge and the removal of the files it freed leaves them here; the next purge removes
     // them.
-    let mut log = Log::new(settings, active, sequence, state, index);
-    log.spare = left;
+    let log = Log::new(settings, active, sequence, state, index);
     Ok((
         log,
         Defects {

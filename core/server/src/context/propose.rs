@@ -144,6 +144,7 @@ impl Context {
             return Err(refusal.into_status(tonic::Code::FailedPrecondition));
         }
         for command in commands {
+            self.check_restore_notice(command)?;
             self.check_superseded(caller, command)?;
             cfgstore_store::check(command, &limits).map_err(errors::of_command)?;
             let state = self.member.state();

@@ -25,7 +25,7 @@ use tonic::{Code, Status};
 
 use crate::context::{Context, PUT_COST_BYTES};
 
-const PREFIX: &[u8] = b"/_cfgstore/env/applied/";
+const PREFIX: &[u8] = cfgstore_common::namespace::APPLIED_PREFIX.as_bytes();
 const VERSION: u32 = 1;
 const MAX_DIRECTORY_BYTES: usize = 8_192;
 /// A key keeps the records of this many directories. A further one displaces the oldest.

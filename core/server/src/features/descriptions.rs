@@ -31,7 +31,7 @@ use super::history::edit;
 use crate::auth;
 use crate::context::{Context, PUT_COST_BYTES};
 
-const PREFIX: &[u8] = b"/_cfgstore/env/described/";
+const PREFIX: &[u8] = cfgstore_common::namespace::DESCRIBED_PREFIX.as_bytes();
 const MAX_DESCRIPTIONS_PER_CALL: usize = 1_000;
 const MAX_DESCRIPTIONS_PER_STORE: usize = 20_000;
 

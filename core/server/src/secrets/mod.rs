@@ -37,8 +37,7 @@ pub(crate) use wording::locked_error;
 
 /// A warning travels as metadata, of which some clients accept only 8 KiB.
 const MAX_ENVIRONMENTS_IN_WARNING: usize = 10;
-/// Holds the check of the master key that an administrator has saved.
-pub(crate) const SAVED_CHECK_KEY: &str = "/_cfgstore/env/saved";
+pub(crate) use cfgstore_client::seal::master::SAVED_CHECK_KEY;
 
 /// How long a call waits for a new master key.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(2);

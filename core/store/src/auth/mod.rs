@@ -177,6 +177,15 @@ impl Auth {
         self.size_bytes
     }
 
+    pub(crate) fn without_users_and_roles(&self) -> Auth {
+        Auth {
+            users: Map::default(),
+            roles: Map::default(),
+            size_bytes: 0,
+            ..self.clone()
+        }
+    }
+
     /// Adds a stored item. The limits do not apply, so that every backup of etcd can be restored.
     pub(crate) fn load(&mut self, item: AuthItem) {
         match item {

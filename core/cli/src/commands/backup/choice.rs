@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
-use cfgstore_backup::{Backup, StoreOverview, VARIABLES_BACKUP_KIND, list_backups};
+use cfgstore_backup::{Backup, StoreOverview, list_backups};
 use cfgstore_client::cause;
 use cfgstore_client::host::HostPaths;
 use cfgstore_link_values::disk::SavedFolder;
@@ -87,28 +87,28 @@ fn lacks_linked_environment(backup: &Path, data_dir: &Path) -> bool {
 
 /// Returns the backups of a running store, in the order in which to try them.
 ///
-/// Such a store is restored to undo a mistake. If the mistake has changed a variable, an automatic backup of the kind
-/// [`VARIABLES_BACKUP_KIND`] has captured it within seconds, so that kind comes last.
+/// Such a store is restored to undo a mistake. A backup that has followed a change of variables or access may have
+/// captured it within seconds, so those come last.
 pub fn list_for_running_store(dir: &Path, cluster_id: u64) -> Result<Vec<Backup>, Failure> {
     let mut backups = list_backups(dir).map_err(path_failure(dir))?;
     // The directory also has the backups of clusters to which this machine once belonged.
     backups.retain(|backup| backup.store == format!("{cluster_id:x}"));
     let now_ms = cfgstore_os::now_unix_ms() as i64;
-    backups.sort_by_key(|backup| (backup.time_ms > now_ms, backup.kind == VARIABLES_BACKUP_KIND));
+    backups.sort_by_key(|backup| (backup.time_ms > now_ms, backup.follows_change()));
     Ok(backups)
 }
 
-/// Warns if a backup that followed a change of variables is newer than the chosen one.
+/// Warns if a backup that followed a change of variables or access is newer than the chosen one.
 pub fn warn_if_newer_backup_skipped(backups: &[Backup], chosen: &Path) {
     if let Some(chosen) = backups
         .iter()
-        .find(|backup| backup.file == chosen && backup.kind != VARIABLES_BACKUP_KIND)
+        .find(|backup| backup.file == chosen && !backup.follows_change())
         && let Some(newer) = backups
             .iter()
-            .find(|backup| backup.kind == VARIABLES_BACKUP_KIND && backup.time_ms > chosen.time_ms)
+            .find(|backup| backup.follows_change() && backup.time_ms > chosen.time_ms)
     {
         stderr::say(&format!(
-            "warning: a newer backup followed a change of variables, and is skipped because it may have your mistake; to restore it, name {:?}",
+            "warning: a newer backup followed a change of variables or access, and is skipped because it may have your mistake; to restore it, name {:?}",
             newer.file
         ));
     }

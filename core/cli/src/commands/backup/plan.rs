@@ -64,6 +64,8 @@ pub struct PrefixRestore {
     /// make its values permanent.
     pub temporary: Vec<(i64, Bytes)>,
     pub warnings: Vec<String>,
+    /// The environments of the backup that the store has too, and whose variables would change.
+    live_environments: HashSet<Name>,
     /// The keys whose last value in the history is encrypted. They may have been deleted since.
     secrets: HashSet<Bytes>,
     /// The key and the revision of each value that has been redacted from the history.
@@ -230,6 +232,31 @@ impl PrefixRestore {
         Name::of_key(key).is_some_and(|(environment, _)| self.missing_environments.contains_key(&environment))
     }
 
+    /// Returns the environment and the name of a variable, if the store has that environment, so that sites may use it.
+    fn live_variable<'a>(&self, key: &'a [u8]) -> Option<(Name, &'a [u8])> {
+        Name::of_key(key).filter(|(environment, _)| self.live_environments.contains(environment))
+    }
+
+    /// Names the variables of existing environments that the restore would change or add.
+    pub fn differing_variables(&self) -> Vec<String> {
+        let variables = self
+            .changes
+            .iter()
+            .filter_map(|change| self.live_variable(&change.key));
+        Vec::from_iter(
+            variables.map(|(environment, name)| format!("{} of {environment}", name.escape_ascii())),
+        )
+    }
+
+    /// Leaves those variables as they are.
+    pub fn keep_current_variables(&mut self) {
+        let mut changes = std::mem::take(&mut self.changes);
+        changes.retain(|change| self.live_variable(&change.key).is_none());
+        self.temporary
+            .retain(|(_, key)| changes.iter().any(|change| change.key == *key));
+        self.changes = changes;
+    }
+
     /// Creates the missing environments, and then has their secrets encrypted. A declaration cannot be written like an
     /// ordinary key, so each environment takes a request and a revision of its own.
     pub async fn create_environments(&mut self, client: &Client, backup: &Restore) -> Result<(), Failure> {
@@ -245,6 +272,9 @@ impl PrefixRestore {
         for changes in self.changes.chunk_by_mut(in_same_environment) {
             if let Some(name) = state.environment_of(KeyRange::Single(&changes[0].key)) {
                 let exists = !self.missing_environments.contains_key(name);
+                if exists {
+                    self.live_environments.insert(name.clone());
+                }
                 let was_secret = |key: &[u8]| self.secrets.contains(key);
                 variables::reencrypt(client, backup, name, exists, was_secret, changes).await?;
             }

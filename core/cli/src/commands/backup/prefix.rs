@@ -6,21 +6,25 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use cfgstore_backup::{Restore, available_master_keys, load_local_master_keys, read_recovery_key};
+use cfgstore_backup::{
+    Kept, KeptChange, Restore, available_master_keys, load_local_master_keys, read_recovery_key,
+};
 use cfgstore_client::environment::Declaration;
 use cfgstore_client::{Apply, Client, Error, ErrorCode, ErrorKind, KeyDifference, Range, Txn, cause};
 use serde_json::json;
 
 use super::plan::{PrefixRestore, in_same_environment, permanent_keys_in};
 use super::{choice, confirm_restore, fetch_overview, host_paths};
-use crate::arguments::{BackupRestore, Connection};
+use crate::arguments::{BackupRestore, Connection, RestoredVariables};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::{protects, refuse_reserved_prefix, with_trailing_slash};
 use crate::print::difference::{JsonDifference, counts};
+use crate::print::restore::describe_kept;
 use crate::print::{secrets::mask_for_log, show::DifferenceStyle};
 use crate::steps::check::{self, WriteCheck};
 use crate::steps::proposal::report_proposed;
+use crate::steps::restore::choose_variables;
 use crate::{clients, stderr, time};
 
 const OLDER_BACKUP_HINT: &str = "name an older file from `cfgctl backup list`";
@@ -46,6 +50,7 @@ pub async fn run(
     let backup = choose_backup(connection, client, arguments, prefix).await?;
     let source = &backup.description;
     let mut plan = PrefixRestore::plan(client, &backup.content, prefix).await?;
+    let kept = settle_variables(&mut plan, arguments)?;
 
     let masked_changes = Vec::from_iter(
         plan.changes
@@ -63,6 +68,7 @@ pub async fn run(
         let _ = masked_changes
             .iter()
             .try_for_each(|change| DifferenceStyle::of_stdout().print_change(out, change));
+        let _ = describe_kept(&kept).iter().try_for_each(|line| out.line(line));
     }
     check_restore(client, &plan, arguments).await?;
 
@@ -98,12 +104,29 @@ pub async fn run(
         "revision": revision,
         "dry_run": arguments.dry_run,
         "created_environments": created,
+        "kept": kept,
         "changes": serde_json::to_value(Vec::from_iter(masked_changes.iter().map(JsonDifference::of))).ok(),
     });
     out.print(text, json)?;
 
     // Like `diff`, a dry run exits with 1 if there are differences.
     Ok(ExitCode::from(u8::from(differs && arguments.dry_run)))
+}
+
+/// Takes the variables out of the plan if the user wants the current ones. A dry run needs no choice.
+fn settle_variables(plan: &mut PrefixRestore, arguments: &BackupRestore) -> Result<Kept, Failure> {
+    let differing = plan.differing_variables();
+    let mut variables = arguments.variables;
+    if !arguments.dry_run {
+        variables = choose_variables(variables, differing.clone())?;
+    }
+    let mut kept = Kept::default();
+    if variables == Some(RestoredVariables::Current) && !differing.is_empty() {
+        plan.keep_current_variables();
+        kept.0
+            .insert(KeptChange::Variables, differing.into_iter().collect());
+    }
+    Ok(kept)
 }
 
 /// Returns the changes as a transaction that fails if one of their keys has changed since the plan was made.

@@ -1,61 +1,54 @@
 //! The messages of `cfgctl backup restore` and `verify`.
 
-use std::fmt::{self, Display};
+use std::collections::BTreeSet;
+use std::fmt;
 use std::path::Path;
 
+use cfgstore_backup::first_member::FirstMember;
 use cfgstore_common::join_abbreviated;
 use cfgstore_os::Machine;
 
 use crate::output::Output;
-use crate::print::restore::how_to_recover_newer_values;
 
-/// The variables, environments and hosts that the present store has and the backup lacks.
-pub struct RestoreLosses {
-    /// The variables whose present values are lost, although their environment stays.
-    pub variables: Vec<String>,
-    pub environments: Vec<String>,
-    pub hosts: Vec<String>,
+/// What has become of the other members of a restored cluster that was working.
+#[derive(Default)]
+pub struct OtherMembers {
+    pub joined: Vec<String>,
+    /// They have agreed to join, and keep trying.
+    pub joining: Vec<String>,
+    /// They did not run, and know nothing of the restore.
+    pub down: Vec<String>,
 }
 
-impl RestoreLosses {
-    pub fn warn(self, output: &mut Output) {
-        let loses_values = !self.variables.is_empty() || !self.environments.is_empty();
-
-        for (what, names) in [
-            (
-                "variables' present values, so export them first (with --host-copy if the store is \
-                 down), and set them again afterwards",
-                self.variables,
-            ),
-            (
-                "environments, whose linked applications fail without them",
-                self.environments,
-            ),
-            ("hosts, which serve old values until they join again", self.hosts),
-        ] {
-            if !names.is_empty() {
-                output.warn(&format!(
-                    "warning: the backup lacks these {what}: {}",
-                    join_abbreviated(names)
-                ));
-            }
-        }
-        if loses_values {
+/// Warns of the environments and hosts that the present store has, and the restored one lacks.
+pub fn warn_of_losses(environments: Vec<String>, hosts: Vec<String>, output: &mut Output) {
+    for (what, names) in [
+        (
+            "environments, whose linked applications fail without them",
+            environments,
+        ),
+        ("hosts, which serve old values until they join again", hosts),
+    ] {
+        if !names.is_empty() {
             output.warn(&format!(
-                "warning: the sites get the backup's variables within seconds. {}",
-                how_to_recover_newer_values()
+                "warning: the backup lacks these {what}: {}",
+                join_abbreviated(names)
             ));
         }
     }
 }
 
-/// Reports a finished restore. `member` is set if this host has become the first member of a cluster.
-pub fn restore_summary(
-    backup: &str,
-    data_dir: &Path,
-    is_serving: bool,
-    member: Option<impl Display>,
-) -> String {
+pub fn warn_of_late_writes(keys: &BTreeSet<String>, output: &mut Output) {
+    if !keys.is_empty() {
+        output.warn(&format!(
+            "warning: these keys were written while the command ran, and the restore has undone that too: {}",
+            join_abbreviated(keys.iter().cloned())
+        ));
+    }
+}
+
+/// Reports a finished restore.
+pub fn restored(backup: &str, data_dir: &Path, is_serving: bool) -> String {
     let dir = data_dir.display();
     let mut text = format!("Restored {backup}. The previous store is kept in {dir}/set-aside.");
     if !is_serving {
@@ -64,12 +57,47 @@ pub fn restore_summary(
             Machine::detect().start_server_hint()
         ));
     }
-    if let Some(member) = member {
-        text.push_str(&format!("\nThis host is the cluster's only member, {member}. Add the others with `cfgctl token create member` and \
-             `cfgctl join`.\nApplication hosts that joined after the backup serve old values until they join again, with a \
-             new token."));
-    }
     text
+}
+
+/// Says which members the restored cluster has, and how to add the others.
+pub fn describe_members(first: &FirstMember, others: &OtherMembers, knows_all_hosts: bool) -> Vec<String> {
+    let mut lines = Vec::new();
+    if !first.takes_members_along {
+        lines.push(format!(
+            "This host is the cluster's only member, {} at {}. Add the others with `cfgctl token create member` and \
+             `cfgctl join`.",
+            first.name,
+            first.address.endpoint()
+        ));
+    }
+    if !others.joined.is_empty() {
+        lines.push(format!(
+            "These members have joined the restored cluster: {}.",
+            others.joined.join(", ")
+        ));
+    }
+    for (state, names) in [
+        (
+            "keep trying to join, and their logs say why they fail",
+            &others.joining,
+        ),
+        ("are down", &others.down),
+    ] {
+        if !names.is_empty() {
+            lines.push(format!(
+                "These members {state}: {}. To add one, run `cfgctl token create member` here, and `cfgctl join` there.",
+                names.join(", ")
+            ));
+        }
+    }
+    if !knows_all_hosts {
+        lines.push(
+            "Application hosts that the restored store does not know serve old values until they join again, with a new token."
+                .to_owned(),
+        );
+    }
+    lines
 }
 
 /// A reason why `backup verify` proves less than it could.

@@ -24,6 +24,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cfgstore_client::environment::{MAX_VARIABLES, Name, Problem, Stored, precedence};
 use cfgstore_client::seal::Keyring;
+use cfgstore_common::namespace::IMPORTED_PREFIX;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{KeyRange, TxnOp};
 use pb::variable_result::Kind as ResultKind;
@@ -42,7 +43,7 @@ const MAX_EARLIER_PROPOSALS: usize = 8;
 const REDACTED: &str = "${";
 
 pub fn record_key(environment: &Name) -> Bytes {
-    format!("/_cfgstore/env/imported/{environment}").into()
+    format!("{IMPORTED_PREFIX}{environment}").into()
 }
 
 /// A variable as a file had it.

@@ -96,6 +96,7 @@ impl Join {
         let mut current = Node {
             is_founding: false,
             machines_before_restore: Default::default(),
+            returning_members: None,
             is_superseded: self.ctx.stored_successor().is_some(),
             ..node.clone()
         };

@@ -226,6 +226,10 @@ impl Join {
         let caller = request.caller();
         let token = Token::parse(args.token.as_bytes()).map_err(status_from_error)?;
         self.ctx.refuse_if_superseded(tonic::Code::Unavailable)?;
+        // A restored cluster still has the names of its former members, and is about to delete them.
+        if self.is_founding.load(std::sync::atomic::Ordering::SeqCst) {
+            return Err(Status::unavailable("the cluster is still starting; try again"));
+        }
 
         // The rate limiter is made for passwords, and counts repeated attempts with the same guess as one failure. A
         // random number in place of the guess makes every failed attempt count.

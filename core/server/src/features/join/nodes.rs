@@ -102,7 +102,7 @@ impl Join {
         // That depends on their users' roles, so it must come before the users of the former members are deleted below.
         self.update_records(|records| {
             records.mark_others_unheard(node, &state);
-            Ok(())
+            self.add_tokens_of_returning_members(records, node, &state)
         })
         .await?;
 

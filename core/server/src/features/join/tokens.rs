@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use cfgstore_common::person::USER_PREFIX;
 use cfgstore_host::grpc::{Reply, Request};
-use cfgstore_join::{Address, HOST_USER_PREFIX, Kind, Token, now, pb};
+use cfgstore_join::{Address, HOST_USER_PREFIX, Kind, Node, Token, now, pb};
 use cfgstore_store::{AuthCommand, Caller, ROOT, State};
 use tonic::{Response, Status};
 
@@ -278,6 +278,37 @@ impl Join {
             token: token.expose(),
             info,
         }))
+    }
+
+    /// Adds a token with its present roles for each member that follows the restore on `founder`. A repetition changes
+    /// nothing.
+    pub(super) fn add_tokens_of_returning_members(
+        &self,
+        records: &mut JoinRecords,
+        founder: &Node,
+        state: &State,
+    ) -> Result<(), Status> {
+        let (Some(returning), Some(address)) = (&founder.returning_members, &founder.address) else {
+            return Ok(());
+        };
+        let keychain = self.keychain()?;
+        for name in &returning.names {
+            let token = keychain
+                .token_after_restore(returning.nonce, name, &address.endpoint())
+                .map_err(super::status_from_error)?;
+            let user = state.auth().user(&format!("{HOST_USER_PREFIX}{name}"));
+            records.tokens.entry(token.id()).or_insert_with(|| TokenRecord {
+                kind: Kind::Member,
+                secret_hash: token.secret_hash(),
+                roles: user.map(|user| user.roles.clone()).unwrap_or_default(),
+                expires: now() + HOUR_SECS,
+                max_uses: Some(1),
+                endpoints: token.endpoints.clone(),
+                creator: founder.host_user(),
+                ..TokenRecord::default()
+            });
+        }
+        Ok(())
     }
 
     pub async fn list_tokens(

@@ -1,0 +1,59 @@
+//! Hashes the parts of a store that outlast a restore, so that a change of them is noticed.
+
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX};
+use cfgstore_common::namespace::INVITE_PREFIX;
+use cfgstore_store::{Secret, State};
+
+use crate::join_records::{self, AUTHORITIES, TOKENS, Token, records_below};
+
+/// Returns a hash of who may do what, and of the redactions. Containers and CI jobs that come and go with a reusable
+/// token do not change it, and neither does the renewal of a certificate.
+pub fn access_hash(state: &State) -> u64 {
+    let hasher = &mut DefaultHasher::new();
+    let mut ephemeral_users = BTreeSet::new();
+    for (record, identity) in join_records::identities(state) {
+        if identity.is_ephemeral() {
+            ephemeral_users.extend(identity.machine_user());
+        } else {
+            (record.key(), identity.token, identity.stage).hash(hasher);
+        }
+    }
+    for record in join_records::folder(state, TOKENS) {
+        let token: Token = join_records::parse(record);
+        let uses_left = token.max_uses.map(|limit| limit.saturating_sub(token.uses));
+        (record.key(), token.expires, uses_left).hash(hasher);
+    }
+    let authorities = join_records::folder(state, AUTHORITIES);
+    for record in authorities.into_iter().chain(records_below(state, INVITE_PREFIX)) {
+        (record.key(), record.value()).hash(hasher);
+    }
+
+    let auth = state.auth();
+    (auth.is_enabled(), state.last_redaction()).hash(hasher);
+    for (name, user) in auth.users().filter(|(name, _)| !ephemeral_users.contains(*name)) {
+        (name, user.password_hash.as_ref().map(Secret::expose), &user.roles).hash(hasher);
+    }
+    for (name, role) in auth.roles() {
+        name.hash(hasher);
+        for permission in role.permissions() {
+            (permission.kind as u8, &permission.key, &permission.range_end).hash(hasher);
+        }
+    }
+    hasher.finish()
+}
+
+/// Returns a hash of all that a restore takes from the present store: its access, its variables and their keys.
+pub fn kept_hash(state: &State) -> u64 {
+    let hasher = &mut DefaultHasher::new();
+    access_hash(state).hash(hasher);
+    let folders = state.environments().map(|environment| environment.folder());
+    for prefix in folders.chain([CHECKS_KEY, DATA_KEYS_PREFIX].map(String::from)) {
+        for record in records_below(state, prefix.as_bytes()) {
+            (record.key(), record.mod_revision()).hash(hasher);
+        }
+    }
+    hasher.finish()
+}

@@ -1,0 +1,75 @@
+//! Narrows a role of the backup to what it may still do, and finds the permissions that belong to an environment.
+
+use bytes::Bytes;
+use cfgstore_client::environment::Name;
+use cfgstore_common::namespace::ENVIRONMENT_PREFIX;
+use cfgstore_store::{KeyRange, Permission, PermissionKind, Role};
+
+/// Returns the permissions of the backup's role, each limited to what the present role allows. One that the base lacks
+/// cannot have been revoked, and stays whole.
+pub(super) fn narrowed(backup: &Role, base: &Role, present: &Role) -> Vec<Permission> {
+    let mut remaining = Vec::new();
+    for old in backup.permissions() {
+        let was_known = base.permissions().contains(old);
+        let parts = Vec::from_iter(present.permissions().iter().filter_map(|new| overlap(old, new)));
+        if !was_known || parts.contains(old) {
+            remaining.push(old.clone());
+            continue;
+        }
+        for part in parts {
+            if !remaining.contains(&part) {
+                remaining.push(part);
+            }
+        }
+    }
+    remaining
+}
+
+/// Returns what both permissions allow.
+fn overlap(old: &Permission, new: &Permission) -> Option<Permission> {
+    let kind = match (old.kind, new.kind) {
+        (PermissionKind::ReadWrite, kind) | (kind, PermissionKind::ReadWrite) => kind,
+        (first, second) if first == second => first,
+        _ => return None,
+    };
+    // A range that contains the key of a grant does not have that grant.
+    if granted_environment(old) != granted_environment(new) {
+        return None;
+    }
+
+    let key = (&old.key).max(&new.key).clone();
+    if !old.keys().contains(&key) || !new.keys().contains(&key) {
+        return None;
+    }
+    let range_end = match (old.keys(), new.keys()) {
+        (KeyRange::Single(_), _) | (_, KeyRange::Single(_)) => Bytes::new(),
+        (KeyRange::From(_), _) => new.range_end.clone(),
+        (_, KeyRange::From(_)) => old.range_end.clone(),
+        _ => (&old.range_end).min(&new.range_end).clone(),
+    };
+    Some(Permission { kind, key, range_end })
+}
+
+/// Returns the environment to whose secrets a permission is the grant, which is one on a key such as
+/// `/_cfgstore/env/reveal/shop/prod`.
+fn granted_environment(permission: &Permission) -> Option<&str> {
+    if !permission.range_end.is_empty() {
+        return None;
+    }
+    let grant = str::from_utf8(permission.key.strip_prefix(ENVIRONMENT_PREFIX)?).ok()?;
+    grant.split_once('/').map(|(_, environment)| environment)
+}
+
+/// Returns whether a permission is a grant of one of these environments, or covers only keys of one.
+pub(super) fn belongs_to(permission: &Permission, environments: &[&Name]) -> bool {
+    environments.iter().any(|environment| {
+        let prefix = environment.prefix().into_bytes();
+        let ends_inside = match permission.keys() {
+            KeyRange::Single(_) => true,
+            KeyRange::From(_) => false,
+            KeyRange::Between(_, end) => *end <= *cfgstore_store::prefix_range_end(&prefix),
+        };
+        let is_inside = permission.key.starts_with(&prefix) && ends_inside;
+        is_inside || granted_environment(permission) == Some(environment.as_str())
+    })
+}

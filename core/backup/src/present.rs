@@ -1,0 +1,452 @@
+//! Finds what this machine knows of the time after a backup, and merges that into the backup.
+//!
+//! The present store is read from its data directory, whether or not its server runs. If that store is lost, may be
+//! outdated, or has itself come from a restore, then the stores in `set-aside/` and newer backups may know more.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use cfgstore_client::seal::master::MasterKeys;
+use cfgstore_client::{Result, cause};
+use cfgstore_etcd_snapshot::Loaded;
+use cfgstore_join::{Address, IdentityFolder, Keychain};
+use cfgstore_os::data_dir::SET_ASIDE;
+use cfgstore_replica::{OpenError, StoredMember, read_stored};
+use cfgstore_store::{Ancestor, State};
+
+use crate::merge::{self, Kept, Later};
+use crate::restore::invalid_argument;
+use crate::{Manifest, StoreOverview, list_backups};
+
+/// The most stores that are read from `set-aside/`, and from each folder of backups.
+const MAX_STORES: usize = 8;
+/// A running member may replace a file while it is read.
+const READ_ATTEMPTS: usize = 5;
+
+/// How a store relates to the one in the backup.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Kinship {
+    /// It has had all that the backup has.
+    Descendant,
+    /// It is newer, but was restored from a backup that may lack some of this one.
+    Sibling,
+    /// It has the same origin, and is older.
+    Earlier,
+    Unrelated,
+}
+
+/// Where a store comes from, and how far it has come.
+#[derive(Clone, Copy)]
+struct Origin<'a> {
+    cluster_id: u64,
+    ancestors: &'a [Ancestor],
+    position: Position,
+}
+
+/// A change of users or roles has no revision, so it has a counter of its own. A restore raises both.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Position {
+    revision: i64,
+    auth_revision: u64,
+}
+
+impl Origin<'_> {
+    fn of(cluster_id: u64, state: &State) -> Origin<'_> {
+        Origin {
+            cluster_id,
+            ancestors: state.ancestors(),
+            position: Position {
+                revision: state.revision(),
+                auth_revision: state.auth().revision(),
+            },
+        }
+    }
+
+    /// Returns the ids of the store and of its ancestors. A snapshot of etcd has none.
+    fn ids(&self) -> BTreeSet<u64> {
+        let ids = self.ancestors.iter().map(|ancestor| ancestor.cluster_id);
+        ids.chain([self.cluster_id]).filter(|id| *id != 0).collect()
+    }
+
+    fn kinship_to(&self, backup: Origin<'_>) -> Kinship {
+        if self.ids().is_disjoint(&backup.ids()) {
+            return Kinship::Unrelated;
+        }
+        if self.position < backup.position {
+            return Kinship::Earlier;
+        }
+        // Two backups at the same revision can have different users.
+        let has_passed_backup = |ancestor: &Ancestor| {
+            ancestor.cluster_id == backup.cluster_id && ancestor.revision > backup.position.revision
+        };
+        if self.cluster_id == backup.cluster_id || self.ancestors.iter().any(has_passed_backup) {
+            Kinship::Descendant
+        } else {
+            Kinship::Sibling
+        }
+    }
+}
+
+/// A store from a data directory or from a backup.
+struct FoundStore {
+    source: PathBuf,
+    cluster_id: u64,
+    state: State,
+    kinship: Kinship,
+    /// See [`StoredMember::as_restored`].
+    as_restored: Option<State>,
+    keychain: Option<Keychain>,
+    /// The members that a backup names.
+    members: Vec<(String, Address)>,
+    /// Whether no later write exists anywhere.
+    is_current: bool,
+}
+
+impl FoundStore {
+    fn position(&self) -> Position {
+        Origin::of(self.cluster_id, &self.state).position
+    }
+
+    fn of_member(dir: &Path, member: StoredMember, backup: Origin<'_>) -> FoundStore {
+        FoundStore {
+            source: dir.to_owned(),
+            kinship: Origin::of(member.cluster_id, &member.state).kinship_to(backup),
+            cluster_id: member.cluster_id,
+            state: member.state,
+            as_restored: member.as_restored,
+            keychain: IdentityFolder::of_host(dir).keychain().ok(),
+            members: Vec::new(),
+            is_current: false,
+        }
+    }
+}
+
+/// A store or a backup that may know more, but cannot be read.
+pub struct Unreadable {
+    /// Its folder or file.
+    pub path: PathBuf,
+    /// The error.
+    pub reason: String,
+}
+
+/// What this machine knows of the time after a backup.
+#[derive(Default)]
+pub struct Present {
+    /// The stores to merge, the oldest first. Only the last can be unrelated.
+    stores: Vec<FoundStore>,
+    /// The revision at which the store in the data directory was read, or 0.
+    pub own_revision: i64,
+    /// What could not be consulted.
+    pub unreadable: Vec<Unreadable>,
+}
+
+impl Present {
+    /// Searches the directories of `host`, and the folder of `file`, from which `backup` was loaded.
+    pub fn find(backup: &Loaded, file: &Path, host: &StoreOverview, masters: &MasterKeys) -> Result<Present> {
+        let backup_state = backup.store.state();
+        let origin = Origin::of(backup.source.cluster_id, &backup_state);
+        let mut present = Present::default();
+        let own = present.read_own_store(host, origin)?;
+        let knows_all = own
+            .as_ref()
+            .is_some_and(|own| own.is_current && own.kinship == Kinship::Descendant);
+        if !knows_all {
+            present.read_set_aside(&host.data_dir, origin);
+            let own_folder = std::path::absolute(file).unwrap_or_default().with_file_name("");
+            for folder in BTreeSet::from([&host.backup_dir, &own_folder]) {
+                present.read_backups(folder, file, origin, masters);
+            }
+        }
+
+        // The sites of an unrelated store run on its variables too.
+        let mut unrelated = None;
+        match own {
+            Some(own) if own.kinship != Kinship::Unrelated => present.stores.push(own),
+            Some(own) if own.state.environments().next().is_some() => unrelated = Some(own),
+            _ => {}
+        }
+        present.drop_outdated();
+        present.stores.extend(unrelated);
+        Ok(present)
+    }
+
+    fn read_own_store(&mut self, host: &StoreOverview, backup: Origin<'_>) -> Result<Option<FoundStore>> {
+        let is_running = host.cluster_id != 0;
+        let mut read = read_stored(&host.data_dir);
+        for _ in 1..READ_ATTEMPTS {
+            if is_running && read.is_err() {
+                read = read_stored(&host.data_dir);
+            }
+        }
+        if is_running && let Err(error) = &read {
+            let message = cause!("cannot read the running store: {error}");
+            return Err(invalid_argument(
+                message.hint("repeat the command; if it fails again, stop the server first"),
+            ));
+        }
+
+        let Some(member) = self.unless_unreadable(&host.data_dir, read) else {
+            return Ok(None);
+        };
+        self.own_revision = member.state.revision();
+        Ok(Some(FoundStore {
+            is_current: !member.has_other_voters || (is_running && !host.is_cut_off),
+            ..FoundStore::of_member(&host.data_dir, member, backup)
+        }))
+    }
+
+    fn unless_unreadable(
+        &mut self,
+        dir: &Path,
+        read: std::result::Result<Option<StoredMember>, OpenError>,
+    ) -> Option<StoredMember> {
+        read.unwrap_or_else(|error| {
+            self.unreadable.push(Unreadable {
+                path: dir.to_owned(),
+                reason: error.to_string(),
+            });
+            None
+        })
+    }
+
+    /// Reads the stores that were set aside, the last one first, until one descends from the backup.
+    fn read_set_aside(&mut self, data_dir: &Path, backup: Origin<'_>) {
+        for dir in set_aside_dirs(data_dir).iter().take(MAX_STORES) {
+            let Some(member) = self.unless_unreadable(dir, read_stored(dir)) else {
+                continue;
+            };
+            let store = FoundStore::of_member(dir, member, backup);
+            let is_enough = store.kinship == Kinship::Descendant;
+            self.stores.push(store);
+            if is_enough {
+                return;
+            }
+        }
+    }
+
+    /// Reads the newest backup of each store in a folder, unless that is the `chosen` one, or an ancestor's.
+    fn read_backups(&mut self, folder: &Path, chosen: &Path, backup: Origin<'_>, masters: &MasterKeys) {
+        let ancestors = backup.ancestors.iter();
+        let mut seen = BTreeSet::from_iter(ancestors.map(|ancestor| format!("{:x}", ancestor.cluster_id)));
+        let mut newest = list_backups(folder).unwrap_or_default();
+        newest
+            .retain(|other| seen.insert(other.store.clone()) && other.file.file_name() != chosen.file_name());
+
+        for other in newest.into_iter().take(MAX_STORES) {
+            let skip_hash_check = false;
+            let opened = crate::open(&other.file, skip_hash_check, masters);
+            match opened.and_then(|(manifest, snapshot)| Ok((manifest, snapshot.load()?))) {
+                Ok((manifest, loaded)) => self.stores.push(FoundStore {
+                    source: other.file,
+                    cluster_id: loaded.source.cluster_id,
+                    kinship: Origin::of(loaded.source.cluster_id, &loaded.store.state()).kinship_to(backup),
+                    state: loaded.store.state(),
+                    as_restored: None,
+                    keychain: manifest.keychain,
+                    members: manifest.members,
+                    is_current: false,
+                }),
+                // The backups of another store need another key.
+                Err(_) if other.store != format!("{:x}", backup.cluster_id) => {}
+                Err(error) => self.unreadable.push(Unreadable {
+                    path: other.file,
+                    reason: error.to_string(),
+                }),
+            }
+        }
+    }
+
+    /// Keeps the newest descendant, and the newest state of each sibling that has followed it.
+    fn drop_outdated(&mut self) {
+        // Of two equal states, that of a data directory knows more.
+        self.stores
+            .sort_by_key(|store| (store.position(), store.is_current, store.as_restored.is_some()));
+        let mut seen = BTreeSet::new();
+        let mut newest_first = Vec::new();
+        while let Some(store) = self.stores.pop() {
+            let kinship = store.kinship;
+            if matches!(kinship, Kinship::Descendant | Kinship::Sibling) && seen.insert(store.cluster_id) {
+                newest_first.push(store);
+            }
+            if kinship == Kinship::Descendant {
+                break;
+            }
+        }
+        self.stores = newest_first.into_iter().rev().collect();
+    }
+
+    fn newest_related(&self) -> Option<&FoundStore> {
+        let mut stores = self.stores.iter();
+        stores.rfind(|store| store.kinship != Kinship::Unrelated)
+    }
+
+    /// Returns the folder or the backup with the newest known state of the backup's store.
+    pub fn source(&self) -> Option<&Path> {
+        self.newest_related().map(|store| store.source.as_path())
+    }
+
+    /// Returns whether that state is the last one, so that it has all changes since the backup.
+    pub fn is_complete(&self) -> bool {
+        self.newest_related().is_some_and(|store| store.is_current)
+    }
+
+    /// Returns the highest revision that clients are known to have seen.
+    pub fn highest_revision(&self) -> i64 {
+        let revisions = self.stores.iter().map(|store| store.state.revision());
+        revisions.fold(self.own_revision, i64::max)
+    }
+
+    /// Names the variables that differ between the backup and the newest store.
+    pub fn differing_variables(&self, backup: &State, masters: &MasterKeys) -> Vec<String> {
+        match self.stores.last() {
+            Some(newest) => merge::differences(backup, &newest.state, masters),
+            None => Vec::new(),
+        }
+    }
+
+    /// Gives the backup's manifest the CA and the members of the newest store. The backup of a single host becomes that
+    /// of a cluster only while this machine, with `data_dir`, belongs to that cluster.
+    pub fn update_manifest(&self, manifest: &mut Manifest, data_dir: &Path) {
+        let Some(newest) = self.newest_related() else {
+            return;
+        };
+        if newest.keychain.is_some() && (manifest.keychain.is_some() || newest.source == data_dir) {
+            let descends = |keychain: &Keychain| {
+                let old = manifest.keychain.as_ref();
+                let old_ca = old.and_then(|old| old.authorities.certificates().next());
+                old_ca.is_none_or(|old_ca| keychain.authorities.certificates().any(|ca| ca == old_ca))
+            };
+            // A sibling may lack a rotation that the backup has.
+            let is_newer =
+                newest.kinship == Kinship::Descendant || newest.keychain.as_ref().is_some_and(descends);
+            let authorities =
+                |keychain: &Option<Keychain>| keychain.as_ref().map(|found| found.authorities.clone());
+            let has_key = manifest.keychain.as_ref().is_some_and(Keychain::has_newest_key);
+            if is_newer && !(has_key && authorities(&manifest.keychain) == authorities(&newest.keychain)) {
+                manifest.keychain.clone_from(&newest.keychain);
+            }
+            manifest.members.retain(|member| !newest.members.contains(member));
+            manifest.members.splice(..0, newest.members.iter().cloned());
+        }
+    }
+
+    /// Merges the stores into the backup. `is_cluster` says whether the result belongs to a cluster with join tokens.
+    pub fn merge_into(
+        &self,
+        backup: &mut Loaded,
+        keeps_variables: bool,
+        is_cluster: bool,
+        masters: &MasterKeys,
+    ) -> Kept {
+        let mut kept = Kept::default();
+        for (index, store) in self.stores.iter().enumerate() {
+            let merged_so_far = backup.store.state();
+            let base = match store.kinship {
+                // Without its first state, all that a sibling lacks counts as withdrawn, which is the safe side.
+                Kinship::Sibling => Some(store.as_restored.as_ref().unwrap_or(&merged_so_far)),
+                Kinship::Descendant => Some(&merged_so_far),
+                Kinship::Earlier | Kinship::Unrelated => None,
+            };
+            let later = Later {
+                base,
+                present: &store.state,
+                keeps_variables: keeps_variables && index + 1 == self.stores.len(),
+                is_cluster,
+                masters,
+            };
+            merge::merge(
+                &mut backup.store,
+                &later,
+                cfgstore_os::now_unix_ms() as i64,
+                &mut kept,
+            );
+        }
+
+        // A host gives up its own value of a variable that is written after the backup's revision. If a host may have a
+        // newer value than the one that was kept, the merge must therefore count as a part of the backup.
+        let may_be_outdated = self.stores.last().is_some_and(|newest| !newest.is_current);
+        if may_be_outdated && kept.0.contains_key(&merge::KeptChange::Variables) {
+            backup.source.revision = backup.store.revision();
+        }
+        kept
+    }
+}
+
+/// Returns the folders in `set-aside/`, the last one first.
+fn set_aside_dirs(data_dir: &Path) -> Vec<PathBuf> {
+    let entries = data_dir
+        .join(SET_ASIDE)
+        .read_dir()
+        .into_iter()
+        .flatten()
+        .flatten();
+    let mut dirs = Vec::from_iter(entries.map(|entry| entry.path()));
+    // The number of a deleted folder is used again, so the time says more.
+    dirs.sort_by_cached_key(|dir| dir.metadata().and_then(|metadata| metadata.modified()).ok());
+    dirs.reverse();
+    dirs
+}
+
+/// Names the keys that the store which was last set aside has changed after `revision`, except those that expire.
+pub fn keys_changed_after(data_dir: &Path, revision: i64) -> BTreeSet<String> {
+    let Some(Ok(Some(old))) = set_aside_dirs(data_dir).first().map(|dir| read_stored(dir)) else {
+        return BTreeSet::new();
+    };
+    let changes = old.state.logged_changes_after((revision, u32::MAX));
+    let records = changes.map(|change| &change.record);
+    records
+        .filter(|record| record.lease() == 0 && !cfgstore_common::namespace::is_reserved(record.key()))
+        .map(|record| record.key().escape_ascii().to_string())
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Kinship::*;
+    use super::*;
+
+    fn origin(cluster_id: u64, ancestors: &[Ancestor], revision: i64, auth_revision: u64) -> Origin<'_> {
+        let position = Position {
+            revision,
+            auth_revision,
+        };
+        Origin {
+            cluster_id,
+            ancestors,
+            position,
+        }
+    }
+
+    #[test]
+    fn a_store_is_related_by_its_ids_and_newer_by_its_revisions() {
+        let restored_from = |cluster_id, revision| Ancestor {
+            cluster_id,
+            revision,
+            backup: 0,
+        };
+        let first = restored_from(1, 10);
+        let backup_ancestors = [first];
+        let backup = origin(2, &backup_ancestors, 100, 5);
+        for (id, ancestors, revision, auth_revision, expected) in [
+            (2, vec![first], 101, 5, Descendant),
+            (2, vec![first], 100, 6, Descendant),
+            (2, vec![first], 100, 4, Earlier),
+            (2, vec![first], 99, 5, Earlier),
+            (1, vec![], 20, 9, Earlier),
+            (3, vec![first, restored_from(2, 101)], 900, 5, Descendant),
+            (3, vec![first, restored_from(2, 100)], 900, 5, Sibling),
+            (3, vec![first, restored_from(2, 50)], 900, 1, Sibling),
+            (3, vec![first], 900, 1, Sibling),
+            (4, vec![], 900, 9, Unrelated),
+        ] {
+            let found = origin(id, &ancestors, revision, auth_revision).kinship_to(backup);
+            assert_eq!(found, expected, "{id} at {revision}");
+        }
+
+        let of_etcd = [restored_from(0, 10)];
+        assert_eq!(
+            origin(3, &of_etcd, 20, 1).kinship_to(origin(0, &[], 10, 1)),
+            Unrelated
+        );
+    }
+}

@@ -1,0 +1,75 @@
+//! Prepares the store of a restore: asks which variables it is to have, and merges what has happened since the backup.
+
+use cfgstore_backup::{Kept, Present, Restore};
+use cfgstore_client::cause;
+use cfgstore_client::seal::master::MasterKeys;
+use cfgstore_common::join_abbreviated;
+use cfgstore_etcd_snapshot::Loaded;
+
+use crate::arguments::RestoredVariables;
+use crate::failure::Failure;
+use crate::{question, stderr};
+
+/// Returns the choice of variables. If some differ and none was `given`, a terminal is asked, and a script is refused.
+pub fn choose_variables(
+    given: Option<RestoredVariables>,
+    differing: Vec<String>,
+) -> Result<Option<RestoredVariables>, Failure> {
+    if given.is_some() || differing.is_empty() {
+        return Ok(given);
+    }
+    let names = join_abbreviated(differing);
+    let refusal = || {
+        Failure::invalid(cause!("nothing is restored, because these variables differ from the backup: {names}").hint(
+            "add --variables=current to keep them, or --variables=backup to give the running sites the old ones",
+        ))
+    };
+    if !question::is_interactive() {
+        return Err(refusal());
+    }
+    stderr::say(&format!("these variables differ from the backup: {names}"));
+    match question::ask("Which shall the sites have? [current/backup]").as_deref() {
+        Some("c" | "current") => Ok(Some(RestoredVariables::Current)),
+        Some("b" | "backup") => Ok(Some(RestoredVariables::Backup)),
+        _ => Err(refusal()),
+    }
+}
+
+/// The master keys of a restore.
+#[derive(Clone)]
+pub struct Keys {
+    pub recovery_key: Option<MasterKeys>,
+    /// Those of this machine.
+    pub local: MasterKeys,
+}
+
+impl Keys {
+    pub fn all(&self) -> MasterKeys {
+        let mut all = self.local.clone();
+        all.extend(self.recovery_key.clone().unwrap_or_default());
+        all
+    }
+}
+
+/// Returns the store to write, and what it has kept of the present. `variables` is the option, and gets the user's answer.
+pub fn merge(
+    mut backup: Loaded,
+    present: &Present,
+    variables: &mut Option<RestoredVariables>,
+    is_cluster: bool,
+    keys: &Keys,
+) -> Result<(Restore, Kept), Failure> {
+    let masters = keys.all();
+    *variables = choose_variables(
+        *variables,
+        present.differing_variables(&backup.store.state(), &masters),
+    )?;
+    let wants_old_variables = *variables == Some(RestoredVariables::Backup);
+    let kept = present.merge_into(&mut backup, !wants_old_variables, is_cluster, &masters);
+
+    let mut restore = Restore::new(backup, keys.recovery_key.clone(), keys.local.clone())?;
+    if wants_old_variables && restore.loaded.store.state().environments().next().is_some() {
+        restore.release_variables()?;
+    }
+    Ok((restore, kept))
+}
