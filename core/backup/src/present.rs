@@ -338,6 +338,8 @@ impl Present {
         is_cluster: bool,
         masters: &MasterKeys,
     ) -> Kept {
+        let original = backup.store.state();
+        let now_unix_ms = cfgstore_os::now_unix_ms() as i64;
         let mut kept = Kept::default();
         for (index, store) in self.stores.iter().enumerate() {
             let merged_so_far = backup.store.state();
@@ -354,12 +356,7 @@ impl Present {
                 is_cluster,
                 masters,
             };
-            merge::merge(
-                &mut backup.store,
-                &later,
-                cfgstore_os::now_unix_ms() as i64,
-                &mut kept,
-            );
+            merge::merge(&mut backup.store, &later, now_unix_ms, &mut kept);
         }
 
         // A host gives up its own value of a variable that is written after the backup's revision. If a host may have a
@@ -367,6 +364,9 @@ impl Present {
         let may_be_outdated = self.stores.last().is_some_and(|newest| !newest.is_current);
         if may_be_outdated && kept.0.contains_key(&merge::KeptChange::Variables) {
             backup.source.revision = backup.store.revision();
+        }
+        if let Some(newest) = self.newest_related() {
+            merge::record_revocations(&mut backup.store, &original, &newest.state, now_unix_ms);
         }
         kept
     }

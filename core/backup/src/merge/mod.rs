@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::master::MasterKeys;
-use cfgstore_store::{Record, State, Store};
+use cfgstore_store::{Record, State, Store, TxnOp, record_revocation};
 use serde::Serialize;
 
 pub(crate) use variables::differences;
@@ -172,4 +172,29 @@ pub(crate) fn merge(store: &mut Store, later: &Later<'_>, time_unix_ms: i64, kep
     store.overwrite(time_unix_ms, COMMENT, present.feature_level(), &writes.values);
     erasure.apply(store);
     store.replace_auth(auth);
+}
+
+/// Records in the merged `store` which grants of the `backup` were revoked from hosts, and repeats the records that the
+/// `present` store has gained. A host that has missed a revocation would otherwise keep the secrets.
+pub(crate) fn record_revocations(store: &mut Store, backup: &State, present: &State, time_unix_ms: i64) {
+    let merged = store.state();
+    let mut writes = BTreeMap::new();
+    for (name, user) in merged.auth().users() {
+        let mut revoked = BTreeSet::new();
+        if let Some(old) = backup.auth().user(name) {
+            revoked = permissions::decrypted_environments(backup.auth(), old);
+        }
+        let recorded = present.revoked_environments(name);
+        let since_backup = recorded
+            .iter()
+            .filter(|(_, revision)| *revision > backup.revision());
+        revoked.extend(since_backup.map(|(environment, _)| environment.as_str()));
+
+        for environment in revoked.difference(&permissions::decrypted_environments(merged.auth(), user)) {
+            if let TxnOp::Put(put) = record_revocation(name, environment) {
+                writes.insert(put.key, Some(put.value));
+            }
+        }
+    }
+    store.overwrite(time_unix_ms, COMMENT, present.feature_level(), &writes);
 }

@@ -1,9 +1,11 @@
 //! Narrows a role of the backup to what it may still do, and finds the permissions that belong to an environment.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use cfgstore_client::environment::Name;
 use cfgstore_common::namespace::ENVIRONMENT_PREFIX;
-use cfgstore_store::{KeyRange, Permission, PermissionKind, Role};
+use cfgstore_store::{Auth, KeyRange, Permission, PermissionKind, Role, User};
 
 /// Returns the permissions of the backup's role, each limited to what the present role allows. One that the base lacks
 /// cannot have been revoked, and stays whole.
@@ -58,6 +60,14 @@ fn granted_environment(permission: &Permission) -> Option<&str> {
     }
     let grant = str::from_utf8(permission.key.strip_prefix(ENVIRONMENT_PREFIX)?).ok()?;
     grant.split_once('/').map(|(_, environment)| environment)
+}
+
+/// Returns the environments whose secrets a user may decrypt on its host.
+pub(super) fn decrypted_environments<'a>(auth: &'a Auth, user: &User) -> BTreeSet<&'a str> {
+    let roles = user.roles.iter().filter_map(|role| auth.role(role));
+    let permissions = roles.flat_map(Role::permissions);
+    let grants = permissions.filter(|permission| permission.key.starts_with(b"/_cfgstore/env/decrypt/"));
+    grants.filter_map(granted_environment).collect()
 }
 
 /// Returns whether a permission is a grant of one of these environments, or covers only keys of one.

@@ -1,7 +1,7 @@
 //! The table of cases. A step is a line of text, and so is each fact about the result.
 
 use cfgstore_client::environment::{Stored, Text};
-use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX};
+use cfgstore_client::seal::master::DATA_KEYS_PREFIX;
 use cfgstore_common::namespace::REDACTION_KEY;
 use cfgstore_store::{
     AuthCommand, Caller, Command, FeatureLevel, Permission, PermissionKind, RedactionScope, Secret,
@@ -254,7 +254,6 @@ fn a_restore_undoes_no_withdrawal() {
     for (keeps_variables, cases) in [(false, CASES), (true, CASES_WITH_CURRENT_VARIABLES)] {
         for (before, after, facts) in cases {
             let mut backup = Store::new();
-            write(&mut backup, CHECKS_KEY, None);
             run(&mut backup, masters, &before.join(", "));
             let mut present = backup.clone();
             run(&mut present, masters, &after.join(", "));
@@ -279,4 +278,19 @@ fn a_store_from_an_earlier_backup_has_not_withdrawn_what_it_never_had() {
 
     let facts = "roles anna = -, password bob = b1, password root = r2, may shop = Read /b/+ReadWrite /shop/";
     check(&backup, &base, &present, false, masters, facts);
+}
+
+#[test]
+fn a_host_is_told_of_a_grant_that_was_revoked_since_the_backup() {
+    let masters = &MasterKeys::default();
+    let grant = "role shop, permit shop r /_cfgstore/env/decrypt/shop, grant host:web shop";
+    let mut backup = Store::new();
+    run(&mut backup, masters, &[WEB, grant].join(", "));
+    for (since, expected) in [("", 0), ("-grant host:web shop", 1)] {
+        let mut store = backup.clone();
+        run(&mut store, masters, since);
+        let present = store.state();
+        record_revocations(&mut store, &backup.state(), &present, 0);
+        assert_eq!(store.state().revoked_environments("host:web").len(), expected);
+    }
 }
