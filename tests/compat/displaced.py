@@ -25,7 +25,7 @@ def create(workspace, root):
     server.ctl("env", "set", ENV, "DB_PASSWORD=second", "API_TOKEN=y-${HOST}", "TITLE=Grüße\n🙂", "EMPTY=")
     content = {"export": server.ctl("env", "export", ENV)}
     server.restart()
-    server.ctl("backup", "restore", backup, "--yes")
+    server.ctl("backup", "restore", backup, "--yes", "--variables=backup")
     eventually((server.dir / FILE).exists, "the displaced values")
 
     switch_off(server)

@@ -21,6 +21,7 @@ from compat.workspace import Workspace, b64
 from compat.writes import NUMBERS, Writes, change_members, require, wait_for_instances
 from harness import eventually
 from harness.jobs import Job, leases, locks_held
+from operations.join.joining import add_member, create
 
 # A new store of the last release lets clients write this key below /_cfgstore/.
 RESERVED_KEY = "invite/mine"
@@ -248,3 +249,13 @@ def test_a_sleeping_job_keeps_its_lock_once_its_agent_and_extension_are_upgraded
 @pytest.mark.long
 def test_old_and_new_programs_share_their_locks(world, old_build):
     MixedLocks(world, old_build).run()
+
+
+@pytest.mark.long
+def test_a_restore_is_refused_while_a_member_of_the_last_release_runs(world, old_build):
+    a = create(world.store())
+    old = add_member(a, world.host("old", build=old_build).start())
+    backup = a.ctl("backup", "create").strip()
+    said = a.try_ctl("backup", "restore", backup, "--yes").stderr
+    assert f"do not answer: {old.name}" in said and "stop the other members" in said
+    eventually(lambda: a.ctl("put", "/n", "1") and old.ctl("put", "/n", "2"))

@@ -76,7 +76,7 @@ impl Host {
     }
 }
 
-/// Adapts the commands of a restore to the member with this index, and keeps the history.
+/// Adapts the commands of a restore to the member with this index.
 fn for_member(commands: &str, cluster: &Cluster, index: usize) -> String {
     let member = cluster.member(index);
     commands
@@ -85,7 +85,6 @@ fn for_member(commands: &str, cluster: &Cluster, index: usize) -> String {
             &format!("ETCD_NAME={}", member.name()),
         )
         .replace("/var/lib/cfgstore", member.data_dir().to_str().unwrap())
-        .replace("--bump-revision 1000000000 --mark-compacted", "")
 }
 
 fn start_all(cluster: &mut Cluster) {

@@ -3,7 +3,6 @@
 import shutil
 
 from harness import eventually
-from operations.join.joining import create, placement
 from operations.join.test_backups import backups, newest_has
 
 from features.environments.keys import PASSWORD, PROD, declare, envelope
@@ -39,7 +38,7 @@ def test_a_backup_follows_each_kind_of_change(world):
     eventually(lambda: newest_has(changed, third) and len(backups(changed, "variables")) == 1, secs=60, pause=0.2)
     for store, files in zip(stores, before):
         assert {*backups(store, "scheduled"), *backups(store, "manual")} == {
-            it for it in files if "variables" not in it.name
+            it for it in files if "scheduled" in it.name or "manual" in it.name
         }
     assert not added(other_key) and not backups(off)
 
@@ -57,7 +56,7 @@ def test_a_restore_undoes_a_wrong_secret_but_gives_a_lost_store_the_newest(world
     shutil.rmtree(lost.dir)
     lost.start().ctl("backup", "restore", "--yes", "--recovery-key", world.dir / "key")
     for store, options in (by_prefix, ["--prefix=/shop/"]), (whole, []):
-        assert "-variables.tar.gz" in store.try_ctl("backup", "restore", "--yes", *options).stderr
+        assert "-variables.tar.gz" in store.try_ctl("backup", "restore", "--yes", "--variables=backup", *options).stderr
     assert [it.ctl("env", "get", PROD, "DB_PASSWORD").strip() for it in stores] == [PASSWORD, PASSWORD, "second"]
 
 
@@ -76,18 +75,8 @@ def test_a_restore_names_the_users_that_it_brings_back(world):
     store = world.store()
     store.ctl("user", "add", "anna", "--no-password")
     backup = store.ctl("backup", "create").strip()
-    store.ctl("user", "delete", "anna")
-    assert "users (anna)" in store.try_ctl("backup", "restore", backup, "--yes").stderr
-
-
-def test_a_new_machine_says_how_to_keep_the_newer_values_of_the_hosts(world):
-    lost = declare(create(world.store()))
-    backup = lost.ctl("backup", "create").strip()
-    assert "--host-copy" not in lost.try_ctl("backup", "restore", backup, "--yes").stderr
-    lost.kill()
-    done = world.store().try_ctl("backup", "restore", backup, "--name=new", *placement(world.host("new")))
-    assert done.returncode == 0 and f"the sites of {PROD} return to the backup's values" in done.stderr, done.stderr
-    assert "--before-restore" in done.stderr
+    assert "users (anna)" in world.store().try_ctl("backup", "restore", backup).stderr
+    assert "users (anna)" not in store.try_ctl("backup", "restore", backup, "--yes").stderr
 
 
 def test_a_new_machine_without_links_says_how_to_link_its_sites(world):

@@ -10,7 +10,7 @@ from features.environments.keys import PROD, declare, switch_off
 from features.environments.status import WORKER, hosts, until_current, until_found
 from features.environments.unix_users import Users
 from harness import eventually
-from operations.join.joining import add_host, create, token
+from operations.join.joining import add_host, create, restore_after_loss, token
 
 pytestmark = pytest.mark.root
 FIRST_SEED = int(os.environ.get("SEED", "0"))
@@ -77,7 +77,7 @@ class Fleet:
         return web.host.start
 
     def restore_from_before_the_hosts(self, _web):
-        self.member.ctl("backup", "restore", self.backup, "--yes")
+        restore_after_loss(self.member, self.backup)
 
         def join_again():
             for web in self.webs:

@@ -104,13 +104,12 @@ def test_a_key_file_is_replaced_as_the_refusal_says(world, old, new):
     assert [opens(first, it) for it in (old, named)] == ["", "later"] and not any(map(master_keys, members))
 
 
-def test_a_restore_says_when_it_brings_the_old_key_back(world, old, new):
+def test_a_restore_does_not_bring_the_old_key_back(world, old, new):
     store = declare(world.store())
     store.ctl("env", "recovery-key", old)
-    restore = "backup", "restore", store.ctl("backup", "create").strip(), "--yes"
-    assert "rotate --master" not in store.try_ctl(*restore).stderr
+    backup = store.ctl("backup", "create").strip()
     store.ctl("env", "rotate", "--master", new)
-    assert "rotate --master" in store.try_ctl(*restore).stderr
-    store.ctl("env", "rotate", "--master", newer := world.dir / "newer.key")
+    done = store.try_ctl("backup", "restore", backup, "--yes")
+    assert "the master key" in done.stdout and "rotate --master" not in done.stderr, done.stderr
     store.ctl("env", "set", PROD, "DB_PASSWORD=later")
-    assert [opens(store, it) for it in (old, newer)] == ["", "later"]
+    assert [opens(store, it) for it in (old, new)] == ["", "later"]

@@ -210,7 +210,7 @@ class TestApplicationHost(Role):
         of_backup, backup = site.password, site.leader.ctl("backup", "create").strip()
         site.change_password()
         with site.filled(0):
-            site.leader.ctl("backup", "restore", backup, "--yes")
+            site.leader.ctl("backup", "restore", backup, "--yes", "--variables=backup")
             eventually(lambda: site.users.password(site.host, SHOP) == of_backup, "the backup's password")
             until_found(site.leader, "displaced", among="warnings")
             assert site.password in site.host.ctl(*BEFORE_RESTORE) and not displaced(site.host)

@@ -159,14 +159,14 @@ class Site:
         self.ctl("snapshot", "save", file)
         return file
 
-    def restore(self, backup, bump=True):
+    def restore(self, backup):
         """Replaces all members as docs/other/snapshots.md says. The agents keep running."""
         token = f"restored{next(self.world.numbers)}"
         for member in self.members:
             member.remove()
             shutil.rmtree(member.dir)
         for member in self.members:
-            flags = ["--bump-revision", 1_000_000_000, "--mark-compacted"] if bump else []
+            flags = []
             if "--initial-cluster" in member.flags:
                 peers = member.flags[member.flags.index("--initial-cluster") + 1]
                 flags += ["--name", member.name, "--initial-cluster", peers, "--initial-cluster-token", token]

@@ -105,7 +105,7 @@ class Discovery(situations.Row):
         register(kept, "added")
         renewed.ctl("service", "deregister", "pay")
         register(renewed, "pay", check={"ttl": "1h"})
-        site.restore(backup, bump=False)
+        site.restore(backup)
         self.expect(site.leader, names, "added@web1")
 
     def test_cloned_host(self):

@@ -62,7 +62,7 @@ class Invitations(situations.Row):
         for _ in range(2):
             backup = site.backup()
             self.assert_works(site.host, secret)
-            site.restore(backup, bump=False)
+            site.restore(backup)
             self.assertIn("restored", accept(site.host, secret))
             secret = invite(site.host, "dev")
 

@@ -120,8 +120,7 @@ class LocksAndRecipes(situations.Row):
     @pytest.mark.long
     def test_restore(self):
         """Holders lose all locks, but a lock in the backup may block others until its `ttl` has run out. Fencing tokens
-        keep increasing after `backup restore`, and after `snapshot restore` with `--bump-revision`. The jobs in the
-        backup run again.
+        keep increasing after a restore. The jobs in the backup run again.
         """
         site = self.site(members=1, agents=1)
         client, ttl = python(self.world, site.host), 15

@@ -151,3 +151,16 @@ def test_a_password_that_cannot_work_is_refused(world: World) -> None:
     host.ctl("auth", "init")
     done = host.try_ctl("user", "passwd", "root", stdin="new\n")
     assert done.returncode == 2 and "created without a password" in done.stderr
+
+
+def test_a_restore_asks_for_the_variables_even_with_yes(store: Store) -> None:
+    store.run("env", "create", "shop")
+    store.run("env", "set", "shop", "MODE=old")
+    backup = store.run("backup", "create").strip()
+    store.run("env", "set", "shop", "MODE=new")
+    for answer, code, mode in ("y", 2, "new"), ("current", 0, "new"), ("backup", 0, "old"):
+        typed = store.terminal("cfgctl", "backup", "restore", backup, "--yes")
+        typed.wait_for("[current/backup]")
+        typed.send(f"{answer}\r")
+        assert typed.wait() == code and "MODE of shop" in typed.text()
+        assert store.run("env", "get", "shop", "MODE").strip() == mode

@@ -33,7 +33,9 @@ def test_a_restore_names_repeated_revisions_and_open_members(world):
 
     assert restore("a", "--bump-revision=100", "--mark-compacted") == ""
     warnings = restore("b", "--name=b", "--initial-cluster=b=http://127.0.0.1:2380")
-    assert "revisions will repeat" in warnings and "admit everybody" in warnings
+    assert "revisions will repeat" not in warnings and "admit everybody" in warnings
+    file = harness.ROOT / "tests/operations/join/backup-1.tar.gz"
+    assert "revisions will repeat" in restore("c")
 
 
 def test_an_instance_without_a_check_stays_listed(world):

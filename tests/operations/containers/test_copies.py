@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from harness import eventually, run
-from operations.join.joining import add_host, create, placement
+from operations.join.joining import add_host, create, placement, restore_after_loss
 
 from operations.containers.containers import APP, BIN, WWW_DATA, Container, app_file, folder
 from operations.containers.test_entrypoint import IDLE, NAME, PHP, TIMEOUT, TOKEN, job, new_token, shop, start
@@ -68,7 +68,7 @@ def test_the_copy_in_the_volume_waits_too_but_serves_if_the_cluster_never_admits
     backup = shutil.copy(member.ctl("backup", "create").strip(), world.dir)
     env = member.settings | {TOKEN: new_token(member, "--env=shop/prod")}
     job(world, "true", env=env, volume=volume)
-    member.ctl("backup", "restore", backup, "--yes")
+    restore_after_loss(member, backup)
     member.ctl("put", "/shop/n", "8")
 
     container = start(world, *IDLE, env=env, volume=volume).until("a member answers")

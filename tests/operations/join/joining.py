@@ -1,9 +1,10 @@
 """Clusters from `cfgctl cluster create` and `cfgctl join`, on loopback."""
 
 import json
+import shutil
 from pathlib import Path
 
-from harness import eventually, free_port
+from harness import eventually, free_port, run
 
 
 def placement(host):
@@ -43,6 +44,18 @@ def three_members(world, *options):
     members = [first, add_member(first, world.store()), add_member(first, world.store())]
     eventually(lambda: len(voters(first)) == 3)
     return members
+
+
+def restore_after_loss(member, backup):
+    """Restores a backup on a member that has kept its keys, but has lost its store and all other backups."""
+    member.stop()
+    (member.dir / "identity").unlink()
+    shutil.rmtree(member.dir / "set-aside", ignore_errors=True)
+    for file in set(Path(f"{member.dir}-backups").glob("*.tar.gz")) - {Path(backup)}:
+        file.unlink()
+    run(member.build / "cfgctl", "--no-start", "--timeout=0.2", "backup", "restore", backup, "--yes", env=member.env())
+    member.start()
+    eventually(lambda: member.call("local/role")["is_ready"])
 
 
 def shifted_clock(shift):

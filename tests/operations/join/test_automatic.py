@@ -13,7 +13,7 @@ import harness
 import pytest
 from harness import BUILD, ROOT, Host, World, eventually
 
-from operations.join.joining import create, token
+from operations.join.joining import create, restore_after_loss, token
 
 TOKEN, FILE = "CFGSTORE_JOIN_TOKEN", "CFGSTORE_JOIN_TOKEN_FILE"
 READ = "try { echo cfgstore_get('/shop/n', 'none'); } catch (Exception $e) { echo $e->getMessage(); }"
@@ -291,7 +291,7 @@ def test_a_host_that_joined_after_the_restored_backup_keeps_its_values(world: Wo
     file = member.ctl("backup", "create").strip()
     web = container(world, reusable(member)).start()
     eventually(lambda: web.php(READ) == "7")
-    assert "join again" in member.ctl("backup", "restore", file, "--yes")
+    restore_after_loss(member, file)
     web.restart()
     eventually(lambda: "does not know the token" in web.log())
     eventually(lambda: "restored without this host" in web.try_ctl("cluster", "status").stdout)

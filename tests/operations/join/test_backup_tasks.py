@@ -77,8 +77,8 @@ def test_a_laptop_proposes_to_restore_a_protected_prefix(world):
     a.ctl("protect", "set", "/shop/", "--approvals=1", "--role=root")
     laptop.ctl("login", user_token(a), "--name=production")
     assert "name a file" in laptop.ctl(*RESTORE, code=2)
-    assert "--propose" in laptop.ctl(*RESTORE, file, "--yes", code=9)
-    assert "change set 1" in laptop.ctl(*RESTORE, file, "--propose", "--comment=Undo")
+    assert "--propose" in laptop.ctl(*RESTORE, file, "--variables=backup", "--yes", code=9)
+    assert "change set 1" in laptop.ctl(*RESTORE, file, "--variables=backup", "--propose", "--comment=Undo")
     assert values(a, "/shop/n") == ["2"]
     laptop.ctl("login", user_token(a, "bob", "--role=root"), "--name=bob")
     laptop.ctl("--context=bob", "change", "approve", "1")
@@ -221,7 +221,8 @@ def test_what_became_a_secret_does_not_return_as_plaintext(world):
     a.ctl("env", "unset", PROD, "PARTNER")
     a.ctl("keys", "new", keyring, "--pattern=/shop/pin")
     a.ctl("keys", "reseal", keyring)
-    assert "opensesame" not in a.ctl(*RESTORE, file, "--yes") + a.ctl("env", "list", PROD) + values(a, "/shop/pin")[0]
+    printed = a.ctl(*RESTORE, file, "--yes", "--variables=backup")
+    assert "opensesame" not in printed + a.ctl("env", "list", PROD) + values(a, "/shop/pin")[0]
     assert a.ctl("env", "get", PROD, "PARTNER") == "opensesame\n"
 
 

@@ -12,7 +12,16 @@ from subprocess import CompletedProcess
 import pytest
 from harness import Host, World, eventually, run
 
-from operations.join.joining import add_host, add_member, create, placement, three_members, token, voters
+from operations.join.joining import (
+    add_host,
+    add_member,
+    create,
+    placement,
+    restore_after_loss,
+    three_members,
+    token,
+    voters,
+)
 
 # A single host's backup in which /shop/n is 1. Later versions must keep restoring it.
 FIXTURE = Path(__file__).with_name("backup-1.tar.gz")
@@ -59,7 +68,7 @@ def test_hosts_follow_a_lost_cluster_to_a_new_machine(world: World, size: int) -
     web = add_host(a, world.store())
     identity = rf'"name":"{web.name}","token":"[^"]+","stage":"joined"'
     record = re.search(identity, a.ctl("get", "--prefix", "/_cfgstore/join/key/"))[0]
-    eventually(lambda: newest_has(a, record) and len(backups(a)) == 2)
+    eventually(lambda: newest_has(a, record) and len(backups(a, "membership")) == 1)
     assert len(backups(a, "scheduled")) == 1
     file = shutil.copy(backups(a)[-1], world.dir)
     a.ctl("put", "/shop/n", "2")
@@ -79,7 +88,7 @@ def test_a_survivor_restores_its_own_data_and_old_members_join_again(world: Worl
     a, b, c = three_members(world)
     b.ctl("put", "/shop/n", "1")
     b.ctl("backup", "create")
-    assert "stop the other members" in b.try_ctl("backup", "restore", "--yes").stderr
+    assert "stop the other members" in b.try_ctl("backup", "restore", "--yes", "--name=other").stderr
     b.ctl("put", "/shop/n", "2")
     a.kill()
     c.kill()
@@ -91,7 +100,7 @@ def test_a_survivor_restores_its_own_data_and_old_members_join_again(world: Worl
     assert not any("LOST" in member.log() for member in (a, b, c))
 
 
-def test_a_working_cluster_goes_back_to_a_backup_by_the_steps_of_the_manual(world: World) -> None:
+def test_members_that_were_stopped_for_a_restore_join_by_hand(world: World) -> None:
     a, b, c = three_members(world)
     a.ctl("put", "/shop/n", "1")
     file = shutil.copy(a.ctl("backup", "create").strip(), world.dir)
@@ -114,7 +123,7 @@ def test_a_learner_that_runs_through_a_restore_gives_up_its_store(world: World) 
     a = create(world.store())
     b = add_member(a, world.store())
     assert "out of its cluster" in b.try_ctl("backup", "restore", FIXTURE, "--yes").stderr
-    a.ctl("backup", "restore", a.ctl("backup", "create").strip(), "--yes")
+    restore_after_loss(a, a.ctl("backup", "create").strip())
     eventually(lambda: "restored without this host" in b.try_ctl("cluster", "status").stdout)
     add_member(a, b).ctl("put", "/shop/n", "1")
 

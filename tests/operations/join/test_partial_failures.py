@@ -153,9 +153,9 @@ def test_a_restore_names_what_it_loses_and_the_status_a_link_to_it(world):
     backup = member.ctl("backup", "create").strip()
     declare(member, STAGING).ctl("env", "grant", STAGING, "--host=web")
     add_host(member, world.store(name="late"))
-    question = refusal(member, "backup", "restore", backup)
-    assert f"fail without them: {STAGING}\n" in question and "join again: late\n" in question
-    member.ctl("backup", "restore", backup, "--yes")
+    question = refusal(member, "backup", "restore", backup, "--variables=backup")
+    assert f"fail without them: {STAGING}\n" in question and "join again" not in question
+    assert "machines that have joined: late" in member.ctl("backup", "restore", backup, "--yes", "--variables=backup")
     problem = f"problem: the environment {STAGING} does not exist, but is linked on web"
     eventually(lambda: all(problem in it.try_ctl("cluster", "status").stdout for it in (member, web)))
     member.ctl("env", "create", STAGING)

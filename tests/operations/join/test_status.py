@@ -4,7 +4,7 @@ import json
 
 from harness import PATIENCE_SECS, eventually, free_port, run
 
-from operations.join.joining import add_host, add_member, create, placement, three_members, token
+from operations.join.joining import add_host, add_member, create, placement, restore_after_loss, three_members, token
 
 
 def status(host):
@@ -140,7 +140,7 @@ def test_a_host_that_joined_after_the_restored_backup_is_told_to_join_again(worl
     a = create(world.store())
     file = a.ctl("backup", "create").strip()
     web = add_host(a, world.store())
-    a.ctl("backup", "restore", file, "--yes")
+    restore_after_loss(a, file)
     eventually(lambda: "until it joins again" in screen(web) and "until it joins again" in complaints(web))
     add_host(a, web).ctl("put", "/a", "1")
 

@@ -100,7 +100,8 @@ def test_data_backups_and_mirrors_move(world, source, target):
     assert content(host.restart()) == expected
     restored = world.host("restored", build=target)
     harness.run(target / "cfgctl", "snapshot", "restore", backup, "--data-dir", restored.dir)
-    assert content(restored.start()) == expected
+    assert restored.start().ctl("get", "", "--prefix") == expected[0]
+    assert restored.ctl("history", "größe") == host.ctl("history", "größe")
 
 
 @pytest.mark.parametrize("address", ["", "embedded:", "https"])

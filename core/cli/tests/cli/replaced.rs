@@ -102,6 +102,7 @@ fn followers_fail_when_a_cluster_is_restored_from_a_backup() {
             .args(["snapshot", "restore", backup, "--data-dir"])
             .arg(store)
             .args(cluster)
+            .args(["--bump-revision=1", "--mark-compacted"])
             .status();
         assert!(restored.unwrap().success());
     });

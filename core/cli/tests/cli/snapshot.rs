@@ -322,8 +322,10 @@ fn a_bumped_revision_makes_a_resumed_watch_fail() {
             "--json",
             "--data-dir",
             &format!("{root}/copy"),
+            "--bump-revision=1",
+            "--mark-compacted",
         ]);
-        assert_eq!(json(&copy)["revision"], saved + 1000);
+        assert_eq!(json(&copy)["revision"], saved + 1001);
         restored.ok(&["put", "new", "3"]);
         restored.restart_cfgstored();
         let got = json(&restored.etcdctl(&["get", "--prefix", "", "-w", "json"]));
