@@ -10,6 +10,7 @@ from compat import (
     descriptions,
     displaced,
     environments,
+    held,
     host_rights,
     invitations,
     kill_switches,
@@ -313,6 +314,10 @@ def create(workspace, target):
     root = workspace.directory / "displaced"
     root.mkdir(mode=0o700)
     pack("displaced", root, displaced.FILES, {"kind": "displaced"}, displaced.create(workspace, root))
+
+    root = workspace.directory / "held"
+    root.mkdir(mode=0o700)
+    pack("held", root, held.FILES, {"kind": "held"}, held.create(workspace, root))
 
     root = workspace.directory / "saved-restored"
     root.mkdir(mode=0o700)

@@ -14,6 +14,7 @@ from compat import (
     descriptions,
     displaced,
     environments,
+    held,
     host_rights,
     invitations,
     kill_switches,
@@ -221,6 +222,8 @@ def open_fixture(workspace, root, about):
         return environments.read(workspace, root)
     if kind == "evicted":
         return read_evicted(workspace.start(root / "store"))
+    if kind == "held":
+        return held.read(workspace, root)
     if kind == "host-rights":
         return host_rights.read(workspace, root)
     if kind == "kill-switches":

@@ -1,10 +1,12 @@
 """What the tests of saved copies share."""
 
 import json
+import shutil
 import stat
 
 from features.environments.keys import PROD
 from harness import eventually
+from operations.join.joining import placement
 
 BEFORE_RESTORE = "env", "export", PROD, "--before-restore"
 
@@ -25,6 +27,17 @@ def until_followed(store, host):
         return {json.loads(copy.read_text().splitlines()[2])["cluster_id"] for copy in copies(host)}
 
     eventually(lambda: stores() == {cluster_id}, "the copies of the restored store")
+
+
+def lose_and_restore(member, backup, *options):
+    """Deletes all that a cluster's only member has, and restores a backup there with the newest recovery key."""
+    key = member.dir.with_name(f"{member.name}.key")
+    if not key.exists():
+        member.ctl("env", "recovery-key", key)
+    member.stop()
+    shutil.rmtree(member.dir)
+    names = f"--name={member.name}", *placement(member)
+    member.start().ctl("backup", "restore", backup, "--recovery-key", key, *names, *options)
 
 
 def bring_back(host, writer):

@@ -35,6 +35,17 @@ def until_found(asker, *causes, among="findings"):
     return "\n".join(f"{it['message']}; {it['next_step']}" for it in found)
 
 
+def holders(asker):
+    """Returns the findings about the variables that hosts hold on to since a restore."""
+    findings = (it for host in hosts(asker).values() for it in host["findings"])
+    return [f"{it['message']}; {it['next_step']}" for it in findings if it["cause"] == "displaced"]
+
+
+def until_held(asker, text=""):
+    """Waits for such a finding with this text, and returns it."""
+    return eventually(lambda: next((it for it in holders(asker) if text in it), None), f"a hold of {text}", pause=0.2)
+
+
 def until_warned(asker, *causes):
     """Does the same for the warnings, which must leave every host current."""
     text = until_found(asker, *causes, among="warnings")

@@ -1,7 +1,6 @@
-"""A host follows a restored backup, and keeps the values that this displaces."""
+"""A host follows a restore that has asked for the backup's variables, and keeps the values that this displaces."""
 
 import json
-import re
 import shutil
 
 import pytest
@@ -10,10 +9,11 @@ from operations.join.joining import add_host, create, placement, shifted_clock, 
 
 from features.environments.keys import PASSWORD, PROD, STAGING, declare, refusal, reveal, switch_off
 from features.environments.saved import BEFORE_RESTORE, bring_back, change, displaced, until_followed
-from features.environments.status import until_current, until_found
+from features.environments.status import until_current
 from features.environments.unix_users import BLOG, SHOP, Users
 
 pytestmark = pytest.mark.root
+OLD_VARIABLES = "--yes", "--variables=backup"
 
 
 class Site:
@@ -36,29 +36,24 @@ class Site:
         change(self.store, self.host, *assignments)
 
     def restore(self, backup=None):
-        """Returns the warnings."""
-        done = self.store.try_ctl("backup", "restore", backup or self.backup, "--yes")
-        assert done.returncode == 0, done.stderr
+        self.store.ctl("backup", "restore", backup or self.backup, *OLD_VARIABLES)
         until_followed(self.store, self.host)
-        return done.stderr
 
     def kept(self):
         return json.loads(self.host.ctl(*BEFORE_RESTORE, "--json"))["variables"]
 
 
 @pytest.mark.parametrize("role", ["single host", "application host"])
-def test_the_command_of_the_status_brings_the_values_back(world, role):
+def test_an_export_and_an_import_bring_the_values_back(world, role):
     site = Site(world, role)
     site.change("API_TOKEN=it's $a \"new\"\n\\one", "URL=db:${DB_PASSWORD}")
     before = site.host.ctl("env", "export", PROD, "--host-copy", "--reader=laravel")
     assert "--host-copy" in refusal(site.host, *BEFORE_RESTORE)
 
-    assert "--before-restore" in site.restore()
+    site.restore()
     assert site.users.password(site.host, SHOP) == PASSWORD
     assert switch_off(site.host).ctl(*BEFORE_RESTORE, "--reader=laravel") == before
     site.host.start()
-    warning = until_found(site.store, "displaced", among="warnings")
-    assert "of API_TOKEN, DB_PASSWORD, URL;" in warning and "7 days" in warning and "rotated" not in warning
 
     too_late = site.host.try_ctl("env", "export", PROD, "--host-copy", "--reader=laravel")
     assert too_late.returncode == 0 and "URL, use --before-restore" in too_late.stderr
@@ -66,9 +61,8 @@ def test_the_command_of_the_status_brings_the_values_back(world, role):
     if role == "application host":
         until_current(site.store)
 
-    export, import_ = re.search(r"`sudo cfgctl (.*?) \| sudo cfgctl (.*?)`", warning).groups()
-    site.store.ctl(*import_.split(), stdin=site.host.ctl(*export.split()))
-    until_found(site.store, among="warnings")
+    bring_back(site.host, site.store)
+    eventually(lambda: site.users.password(site.host, SHOP) != PASSWORD, "the import")
     assert site.users.password(site.host, SHOP) == "rotated"
     assert site.store.ctl("env", "export", PROD, "--reader=laravel") == before
 
@@ -97,22 +91,17 @@ def test_only_the_servers_user_reads_them(world):
         assert "rotated" not in file.read_text()
         for user in SHOP, BLOG:
             assert run(*site.users.become(user), "cat", file, check=False).returncode
-    assert len(displaced(site.host)) == 2
+    assert len(displaced(site.host)) == 1
 
     done = site.users.ctl(site.host, SHOP, *BEFORE_RESTORE)
     assert done.returncode and "sudo" in done.stderr and not done.stdout
 
 
-def test_a_second_restore_loses_nothing_of_the_first(world):
+def test_a_second_restore_that_changes_no_variable_loses_nothing_of_the_first(world):
     site = Site(world, "single host")
-    site.change("COLOUR=red")
-    site.restore()
-    site.change("NAME=Between", "COLOUR=blue")
-    assert "of DB_PASSWORD;" in until_found(site.store, "displaced", among="warnings")
-
     for _ in range(2):
         site.restore()
-        assert site.kept() == {"DB_PASSWORD": "rotated", "NAME": "Between", "COLOUR": "blue"}
+        assert site.kept()["DB_PASSWORD"] == "rotated"
 
 
 def test_a_host_that_was_down_keeps_only_values_that_are_newer_than_the_backup(world):
@@ -142,12 +131,13 @@ def test_a_restore_without_the_recovery_key_displaces_them_only_with_the_unlock(
     site.store.ctl("env", "recovery-key", key)
     site.store.stop()
     shutil.rmtree(site.store.dir / "master-keys")
-    site.store.start().ctl("backup", "restore", site.backup, "--yes")
+    site.store.start().ctl("backup", "restore", site.backup, *OLD_VARIABLES)
     assert site.users.password(site.host, SHOP) == "rotated"
 
     site.store.ctl("env", "unlock", key)
     until_followed(site.store, site.host)
-    assert site.users.password(site.host, SHOP) == PASSWORD and site.kept()["DB_PASSWORD"] == "rotated"
+    eventually(lambda: site.users.password(site.host, SHOP) == PASSWORD, "the backup's password")
+    assert site.kept()["DB_PASSWORD"] == "rotated"
 
 
 def test_a_restore_that_changes_no_variable_keeps_nothing(world):
@@ -158,28 +148,6 @@ def test_a_restore_that_changes_no_variable_keeps_nothing(world):
     site.change("NAME=Shop")
     site.restore(backup)
     assert not displaced(site.host)
-
-
-@pytest.mark.parametrize("role", ["single host", "application host"])
-def test_they_outlast_a_backup_without_the_environment(world, role):
-    users = Users(world)
-    store = host = users.store()
-    store.ctl("put", "/shop/limit", "1")
-    if role == "application host":
-        host = add_host(create(store), users.store())
-    backup = shutil.copy(store.ctl("backup", "create").strip(), world.dir)
-    declare(store)
-    if host is not store:
-        store.ctl("env", "grant", PROD, f"--host={host.name}")
-    users.link(host, PROD)
-    change(store, host, "DB_PASSWORD=rotated", readers=1)
-
-    store.ctl("backup", "restore", backup, "--yes")
-    eventually(lambda: not (host.dir / "saved/mirror/shop+prod").exists(), "the removal of the copy")
-    host.restart()
-    assert "--before-restore" in refusal(store, "env", "status", PROD)
-    bring_back(host, store)
-    assert reveal(store) == "rotated"
 
 
 REMOVALS = {
@@ -217,10 +185,10 @@ def test_what_removes_the_saved_copy_removes_them(world, removal):
 def test_a_revocation_reaches_a_host_that_has_missed_the_restore_too(world):
     site = Site(world)
     switch_off(site.host)
-    site.store.ctl("backup", "restore", site.backup, "--yes")
+    site.store.ctl("backup", "restore", site.backup, *OLD_VARIABLES)
     REMOVALS["revoke"](site)
     until_followed(site.store, site.host.start())
-    assert not displaced(site.host)
+    eventually(lambda: not displaced(site.host), "their removal")
 
 
 def test_they_end_after_seven_days(world):
@@ -230,7 +198,7 @@ def test_they_end_after_seven_days(world):
         site.host.variables |= shifted_clock(f"+{days}d")
         site.host.restart()
         site.change(f"NAME=Day {days}")
-        assert bool(displaced(site.host)) == stay
+        eventually(lambda stay=stay: bool(displaced(site.host)) == stay)
 
 
 @pytest.mark.parametrize("source", ["--before-restore", "--host-copy"])

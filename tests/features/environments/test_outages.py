@@ -11,8 +11,8 @@ import harness
 import pytest
 from features.environments.disk import Disk
 from features.environments.keys import PROD, declare, envelope, switch_off
-from features.environments.saved import BEFORE_RESTORE, change, copies, displaced, until_followed
-from features.environments.status import until_found
+from features.environments.saved import BEFORE_RESTORE, change, copies, displaced, lose_and_restore, until_followed
+from features.environments.status import until_held
 from features.environments.unix_users import BLOG, SHOP, Users
 from harness import eventually, run
 from harness.fpm import Fpm
@@ -207,12 +207,12 @@ class TestApplicationHost(Role):
     def test_a_full_disk_loses_no_value_to_a_restore(self, world):
         site = Site(world, self.role)
         site.change_password()
-        of_backup, backup = site.password, site.leader.ctl("backup", "create").strip()
+        backup = shutil.copy(site.leader.ctl("backup", "create").strip(), world.dir)
         site.change_password()
         with site.filled(0):
-            site.leader.ctl("backup", "restore", backup, "--yes", "--variables=backup")
-            eventually(lambda: site.users.password(site.host, SHOP) == of_backup, "the backup's password")
-            until_found(site.leader, "displaced", among="warnings")
+            lose_and_restore(site.leader, backup)
+            until_held(site.leader, "DB_PASSWORD")
+            assert site.users.password(site.host, SHOP) == site.password
             assert site.password in site.host.ctl(*BEFORE_RESTORE) and not displaced(site.host)
         until_followed(site.leader, site.host)
         assert site.password in site.host.ctl(*BEFORE_RESTORE) and displaced(site.host)

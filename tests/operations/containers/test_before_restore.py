@@ -1,11 +1,11 @@
-"""A container keeps the values that a restore displaces in its volume."""
+"""A container holds on to the values that a restore displaces, and keeps them in its volume."""
 
 import json
 import shutil
 
 import pytest
 from features.environments.saved import BEFORE_RESTORE
-from features.environments.status import until_found
+from features.environments.status import holders, until_held
 from harness import eventually
 from operations.join.joining import placement
 
@@ -32,17 +32,16 @@ def test_a_container_that_joined_after_the_backup_keeps_the_rotated_password(wor
     wipe(member).ctl("backup", "restore", backup, "--recovery-key", key, f"--name={member.name}", *placement(member))
     if not is_running:
         container = start(world, *IDLE, **options)
-    eventually(lambda: password(container) == "swordfish", "the backup's password", pause=0.2)
-    warning = until_found(member, "displaced", among="warnings")
-    assert "`cfgctl env export shop/prod --before-restore" in warning
+    assert "`cfgctl env export shop/prod --before-restore" in until_held(member)
+    assert password(container) == "rotated"
     assert "rotated" not in container.exec("cfgctl", *BEFORE_RESTORE, user=WWW_DATA, check=False)
     files = [f"/var/lib/cfgstore/{file.relative_to(volume)}" for file in volume.glob(FILES)]
     assert container.exec("cat", *files, user=WWW_DATA, check=False).count("Permission denied") == 2
 
     kept = container.exec("cfgctl", *BEFORE_RESTORE)
     member.ctl("env", "import", "shop/prod", "-", "--reader=laravel", "--overwrite", stdin=kept)
-    eventually(lambda: password(container) == "rotated", "the rotated password", pause=0.2)
-    until_found(member, among="warnings")
+    eventually(lambda: not holders(member), "the end of the hold", pause=0.2)
+    assert password(container) == "rotated"
 
     member.ctl("token", "revoke", member.settings[TOKEN])
     member.ctl("cluster", "remove", json.loads(next(volume.glob("*/cluster/node.json")).read_text())["name"])
@@ -65,6 +64,6 @@ def test_a_container_on_the_exported_copy_keeps_its_values(world, history):
     assert password(container) == "rotated"
 
     wipe(member).ctl("backup", "restore", backup, "--recovery-key", key, f"--name={member.name}", *placement(member))
-    assert password(container.until("no longer used")) == "swordfish"
-    assert "of DB_PASSWORD;" in until_found(member, "displaced", among="warnings")
+    assert password(container.until("no longer used")) == "rotated"
+    assert "for DB_PASSWORD;" in until_held(member)
     assert "rotated" in container.exec("cfgctl", *BEFORE_RESTORE)

@@ -72,7 +72,7 @@ def test_the_restore_on_compose_passes_only_the_id_of_its_token(world):
     extended = json.loads(store.ctl("token", "extend", token.strip(), "--ttl=1d", "--json"))
     (world.dir / "secrets/token").write_text(token)
 
-    run("bash", "-ec", 'ctl() { echo "$*" >>calls; }; docker() { :; }\n' + block, cwd=world.dir)
+    run("bash", "-ec", 'ctl() { echo "$*" >>calls; }\n' + block, cwd=world.dir)
     assert (world.dir / "calls").read_text() == f"token extend {extended['id']} --ttl 365d\n"
     assert (world.dir / "secrets/token").read_text() == token
 

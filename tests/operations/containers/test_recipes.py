@@ -82,7 +82,8 @@ def test_compose_survives_a_reboot_and_the_loss_of_its_volumes(world, engine):
         project.remove(name)
     project.volumes.clear()
     (engine.dir / "secrets/token").unlink()
-    paste(project, blocks("compose", "Restore from a backup")[1:])
+    restore, along, _, *check = blocks("compose", "Restore from a backup")
+    paste(project, [restore, along, *check])
     assert project["php-fpm"].page() == "Shop swordfish"
 
 

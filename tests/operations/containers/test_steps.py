@@ -78,22 +78,19 @@ def test_compose_deploys_beside_a_job_and_restores_a_rotated_password(world, eng
     assert beside_a_job(project, shop, blocks("compose", "Restore from a backup")) == NEWEST
     assert run_job(shop, project["php-fpm"]) == NEWEST
     project["store"].ctl("env", "status", "shop/prod", "--wait")
-    assert project["database"] is database and not (engine.dir / "secrets/last.env").exists()
+    assert project["database"] is database
 
 
-def test_compose_gets_a_password_back_without_the_first_step(world, engine):
+def test_compose_keeps_a_password_in_new_containers_until_somebody_chooses(world, engine):
     project, shop = on_compose(world, engine)
     rotate_after_the_last_backup(project, "compose", project["store"], engine.dir / "secrets/backup.tar.gz")
     project.remove("store", "store", "backups")
-    _, restore, load, along, check = blocks("compose", "Restore from a backup")
-    paste(project, [restore, load])
-    eventually(lambda: project["php-fpm"].page() == OF_BACKUP)
-    # A secret that no migration needs does not stop step 5, so the values must outlast the containers.
-    add_user(project["database"], "shop1", "swordfish")
-    paste(project, [along])
-    query(project["database"], "DROP USER shop1")
-    paste(project, [*blocks("troubleshooting", "You skipped step 1 on Compose"), load, along, check])
+    restore, along, _, recreate, _ = blocks("compose", "Restore from a backup")
+    paste(project, [restore, along, recreate])
     assert project["php-fpm"].page() == run_job(shop, project["php-fpm"]) == NEWEST
+    add_user(project["database"], "shop1", "swordfish")
+    project["store"].ctl("env", "set", "shop/prod", "--variables=backup")
+    eventually(lambda: project["php-fpm"].page() == OF_BACKUP)
 
 
 def test_compose_restores_from_the_volumes_that_are_left(world, engine):
@@ -102,12 +99,11 @@ def test_compose_restores_from_the_volumes_that_are_left(world, engine):
     project.remove("store", "store")
     for name in "php-fpm", "worker", "scheduler":
         project.remove(name)
-    save, restore, *others = blocks("compose", "Restore from a backup")
-    paste(project, [save.replace("exec -T php-fpm", inline(PAGES["troubleshooting"], "run --rm --no-deps"))])
-    assert "shop2" in (engine.dir / "secrets/last.env").read_text()
+    restore, along, choose, *check = blocks("compose", "Restore from a backup")
     paste(project, [restore.replace("restore /tmp/backup", "restore")])
     assert project["store"].ctl("env", "get", "shop/prod", "DB_USERNAME") == "shop2\n"
-    paste(project, others)
+    choose = choose.replace("exec -T php-fpm", inline(PAGES["troubleshooting"], "run --rm --no-deps"))
+    paste(project, [along, choose, *check])
     assert project["php-fpm"].page() == run_job(shop, project["php-fpm"]) == NEWEST
 
 
@@ -119,35 +115,20 @@ def test_compose_upgrades_the_store_and_then_the_application(world, engine):
     assert [project[it].image for it in ("store", "worker")] == [project.images[it] for it in ("cfgstore", "shop")]
 
 
-@pytest.mark.parametrize("first_step", ["followed", "skipped"])
-def test_kubernetes_restores_a_rotated_password(world, engine, first_step):
+def test_kubernetes_restores_a_rotated_password(world, engine):
     cluster, shop = on_kubernetes(world, engine)
     secret, web = cluster.secrets / "shop-copy/copy", cluster.pods["shop"]
     outdated = secret.read_text()
     rotate_after_the_last_backup(cluster, "kubernetes", cluster.pods["cfgstore-0"], engine.dir / "backup.tar.gz")
     assert "shop2" in secret.read_text()
     cluster.lose_members()
-    save, restore, load, add, along, check = blocks("kubernetes", "Restore from a backup")
-
-    def is_displaced():
-        return "--before-restore" in cluster.shell.run("ctl env status shop/prod 2>&1 || true")
-
-    if first_step == "followed":
-        paste(cluster, [save, restore])
-        eventually(lambda: web.page() == OF_BACKUP)
-        # Neither a repeated step nor an omitted one may replace the newer values.
-        for step in save, along:
-            assert cluster.shell.run(f"{{ {step}}} || echo refused").endswith("refused\n")
-        paste(cluster, [load, add])
-    else:
-        paste(cluster, [restore, load, add])
-        eventually(lambda: web.page() == OF_BACKUP and is_displaced())
-        assert cluster.shell.run(f"{{ {along}}} || echo refused").endswith("refused\n")
-        assert "shop2" in secret.read_text()
-        paste(cluster, [*blocks("troubleshooting", "You skipped step 1 on Kubernetes"), load])
-    eventually(lambda: not is_displaced())
-    paste(cluster, [along, check])
-    eventually(lambda: web.page() == NEWEST)
+    restore, add, choose, check = blocks("kubernetes", "Restore from a backup")
+    paste(cluster, [restore, add])
+    eventually(lambda: "--variables=backup" in cluster.shell.run("ctl env status shop/prod 2>&1 || true"))
+    assert web.page() == NEWEST
+    assert cluster.shell.run("ctl env export shop/prod --outage-copy || echo refused").endswith("refused\n")
+    paste(cluster, [choose, check])
+    assert "shop2" in secret.read_text() and web.page() == NEWEST
     assert run_job(shop, web) == NEWEST
 
     cluster.lose_members()
@@ -178,8 +159,8 @@ def test_kubernetes_restores_the_member_that_survives(world, engine):
     for name in cluster.members[1:]:
         del cluster.claims[name]
         cluster.replace(name)
-    save, _, *others = blocks("kubernetes", "Restore from a backup")
-    paste(cluster, [save, *blocks("kubernetes", "If a member survives"), *others])
+    _, *others = blocks("kubernetes", "Restore from a backup")
+    paste(cluster, [*blocks("kubernetes", "If a member survives"), *others])
     cluster.pods["cfgstore-2"].ctl("env", "set", "shop/prod", "MAIL_FROM_NAME=Later")
     eventually(lambda: cluster.pods["shop"].page() == "Later swordfish")
 

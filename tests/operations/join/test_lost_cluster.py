@@ -2,6 +2,7 @@
 
 import os
 import re
+import shlex
 import shutil
 
 import pytest
@@ -12,8 +13,8 @@ from operations.join.joining import add_host, token, voters
 pytestmark = pytest.mark.isolated
 PAGE = steps("docs/operate/incident.md#recover-a-lost-cluster")
 PAGE += steps("docs/troubleshooting/recovery.md#old-members-come-back-after-a-restore")
-REBUILD = "4. Add the other members", "5. Bring the application along", "6. Check"
-IMPORT = "3. Import the newer values"
+REBUILD = "2. Add the other members", "3. Bring the application along"
+CHOOSE = "4. Choose the variables", "5. Check"
 
 
 def matches(expected, printed):
@@ -56,7 +57,7 @@ class Site:
     def follow(self, *headings):
         assert set(headings) <= {step.heading for step in PAGE}
         for step in (step for step in PAGE if step.heading in headings):
-            if "cluster status" in step.commands:
+            if " status" in step.commands:
                 eventually(lambda step=step: self.type(step), pause=0.5)
             else:
                 self.type(step)
@@ -65,6 +66,8 @@ class Site:
         variables = self[step.hosts[0]].env(PATH=f"{self.world.build}:{os.environ['PATH']}", CFGSTORE_TIMEOUT="60")
         script = f"exec 2>&1; cd {self.world.dir}\n"
         script += step.commands.replace("sudo ", "").replace("shop/prod", "blog/prod")
+        on_web1 = (f"{name}={value}" for name, value in self["web1"].env().items() if name.startswith("CFGSTORE_"))
+        script = script.replace("ssh web1", shlex.join(["env", *on_web1]))
         printed = run("sh", "-ec", script, env=variables, stdin=self.token, check=False).stdout
         assert matches(step.output, printed), f"{step.commands}{printed}"
         if created := re.search(r"cfg1_[\w-]+", printed):
@@ -87,17 +90,9 @@ class Site:
 def test_all_members_are_lost(world):
     site = Site(world)
     site["a"].kill()
-    site.follow("1. Save the newer values", "If all members are lost", IMPORT, *REBUILD)
-    site.check("f")
-
-
-def test_a_rotated_password_returns_without_the_first_step(world):
-    site = Site(world)
-    site["a"].kill()
     site.follow("If all members are lost", *REBUILD)
-    eventually(lambda: site.login() == "second hunter2")
-    site.follow("If you skipped step 1")
-    site.follow(IMPORT)
+    assert site.login() == "first rotated#1"
+    site.follow(*CHOOSE)
     site.check("f")
 
 

@@ -91,7 +91,7 @@ fn target_file(arguments: &ExportVariables) -> Option<&Path> {
     arguments.file.as_deref().filter(|path| *path != Path::new("-"))
 }
 
-/// Returns the variables, and for `--before-restore` the names of those that were deleted after the backup.
+/// Returns the variables, and the names that only a restored backup has, if the variables are this host's.
 async fn read_variables<'a>(
     client: &'a Client,
     environment: &'a Name,
@@ -117,7 +117,8 @@ async fn read_variables<'a>(
     let newest_revision = 0;
     let variables =
         EncryptedVariables::read(client, environment, newest_revision, arguments.host_copy).await?;
-    Ok((variables, Vec::new()))
+    let deleted = variables.deleted_since_backup();
+    Ok((variables, deleted))
 }
 
 /// Returns the dotenv lines of all variables, and warns of anything that the file cannot express. `texts` still have

@@ -76,6 +76,14 @@ impl<'a> EncryptedVariables<'a> {
         }
     }
 
+    /// Returns the names that a restore has brought back, and that this host's copy hides.
+    pub fn deleted_since_backup(&self) -> Vec<String> {
+        let held = self.host_copy.as_ref().and_then(local::Variables::held);
+        let mut names = held.unwrap_or_default().to_vec();
+        names.retain(|name| !self.stored.contains_key(name));
+        names
+    }
+
     /// Decrypts the `wanted` part of the variables, with the host's keys or else by asking the store.
     pub async fn reveal(&self, wanted: Variables) -> Result<BTreeMap<String, Text>> {
         if let Some(host_copy) = &self.host_copy {

@@ -1,0 +1,191 @@
+"""After the restore of a lost store, a host holds on to its newer variables until somebody writes them or chooses."""
+
+import json
+import re
+import shutil
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import pytest
+from harness import eventually, run
+from operations.join.joining import add_host, create, token
+
+from features.environments.keys import PASSWORD, PROD, declare, refusal, switch_off
+from features.environments.saved import bring_back, change, displaced, lose_and_restore, until_followed
+from features.environments.status import holders, until_current, until_held
+from features.environments.unix_users import SHOP, Users
+
+pytestmark = pytest.mark.root
+
+
+class Site:
+    """A site with its own unix user on an application host. `lacks` names what is newer than the backup."""
+
+    def __init__(self, world, lacks=None):
+        self.users = Users(world)
+        self.store = create(self.users.store())
+        self.host = self.users.store()
+        steps = {
+            "environment": lambda: declare(self.store).ctl("env", "set", PROD, "OLD=1", "SIZE=1"),
+            "host": lambda: add_host(self.store, self.host, "--prefix=/blog/"),
+            "grant": self.grant,
+        }
+        for name, step in steps.items():
+            if name == lacks:
+                self.save_backup(world)
+            step()
+        if not lacks:
+            self.save_backup(world)
+        self.users.link(self.host, PROD, "--unix-user", SHOP)
+        self.store.ctl("env", "rotate", PROD)
+        change(self.store, self.host, "DB_PASSWORD=rotated")
+
+    def save_backup(self, world):
+        self.backup = shutil.copy(self.store.ctl("backup", "create").strip(), world.dir / "backup.tar.gz")
+
+    def grant(self):
+        self.host.ctl("join", token(self.store, "host", "--prefix=/blog/", "--env", PROD))
+
+    def restore(self):
+        lose_and_restore(self.store, self.backup)
+
+    def password(self):
+        return self.users.password(self.host, SHOP)
+
+    def variables(self):
+        return json.loads(self.host.ctl("env", "export", PROD, "--host-copy", "--json"))["variables"]
+
+    def run(self):
+        return self.host.ctl("env", "run", PROD, "--", "printenv", "DB_PASSWORD").strip()
+
+    @contextmanager
+    def requests(self):
+        """Fails unless every request in the block gets the rotated password."""
+        done, seen = threading.Event(), set()
+
+        def request():
+            while not done.wait(0.02):
+                seen.add(self.password())
+
+        with ThreadPoolExecutor(1) as thread:
+            requesting = thread.submit(request)
+            try:
+                yield
+            finally:
+                done.set()
+            requesting.result()
+        assert seen == {"rotated"}
+
+
+def test_no_request_sees_the_backup_and_the_command_of_the_status_stores_the_values(world):
+    site = Site(world)
+    site.store.ctl("env", "unset", PROD, "OLD")
+    change(site.store, site.host, "URL=db:${DB_PASSWORD}")
+    before = site.variables()
+
+    with site.requests():
+        site.restore()
+        finding = until_held(site.store, "for DB_PASSWORD, OLD, URL;")
+        assert "rotated" not in finding and f"env set {PROD} --variables=backup" in finding
+        assert site.variables() == before and site.run() == "rotated"
+        assert "rotated" in site.host.ctl("env", "export", PROD)
+        assert site.host.php(f'echo cfgstore_get("/{PROD}/env/URL");') == "db:rotated"
+        assert "DB_PASSWORD, OLD, URL" in site.host.try_ctl("doctor").stdout
+        assert "newer ones" in refusal(site.store, "env", "export", PROD, "--outage-copy")
+        assert site.host.try_ctl("env", "set", PROD, "--variables=backup").returncode == 5
+
+        export, import_ = re.search(r"`sudo cfgctl (.*?) \| sudo cfgctl (.*?)`", finding).groups()
+        site.store.ctl(*import_.split(), stdin=site.host.ctl(*export.split()))
+        until_current(site.store)
+    assert json.loads(site.store.ctl("env", "export", PROD, "--json"))["variables"] == before
+
+
+def test_the_hold_outlasts_reboots_and_restores_and_ends_for_each_written_name(world):
+    site = Site(world)
+    change(site.store, site.host, "SIZE=2", "ADDED=1", "OLD=2")
+    switch_off(site.host)
+    site.restore()
+    site.store.ctl("env", "unset", PROD, "OLD")
+    site.host.start()
+    until_held(site.store, "for ADDED, DB_PASSWORD, SIZE;")
+    until_followed(site.store, site.host)
+    assert site.users.password(switch_off(site.host), SHOP) == "rotated"
+    site.host.start()
+
+    site.store.ctl("env", "set", PROD, "SIZE=1", "--wait")
+    until_held(site.store, "for ADDED, DB_PASSWORD;")
+    site.store.ctl("env", "unset", PROD, "ADDED")
+    until_held(site.store, "for DB_PASSWORD;")
+    assert site.variables()["SIZE"] == "1" and not {"ADDED", "OLD"} & set(site.variables())
+
+    site.restore()
+    until_held(site.store, "for DB_PASSWORD, OLD;")
+    assert site.password() == "rotated"
+    site.store.ctl("env", "set", PROD, "--variables=backup")
+    until_current(site.store)
+    assert site.password() == site.run() == PASSWORD
+
+
+def test_a_grant_that_the_backup_lacks_is_no_revocation(world):
+    site = Site(world, lacks="grant")
+    with site.requests():
+        site.restore()
+        until_held(site.store, "serves all its values")
+        assert site.run() == "rotated"
+    until_followed(site.store, site.host)
+    switch_off(site.host).start()
+    until_held(site.store, "serves all its values")
+    assert site.password() == "rotated"
+
+    site.store.ctl("env", "revoke", PROD, f"--host={site.host.name}")
+    eventually(lambda: site.password() is None and not displaced(site.host), "the revocation")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("lacks", ["host", "grant"])
+def test_a_host_that_joins_again_holds_on_to_its_values(world, lacks):
+    site = Site(world, lacks)
+    with site.requests():
+        site.restore()
+        site.grant()
+        until_held(site.store, "for DB_PASSWORD;")
+
+    site.store.ctl("cluster", "remove", site.host.name)
+    eventually(lambda: site.password() is None and not displaced(site.host), "the removal")
+
+
+@pytest.mark.long
+def test_a_site_outlasts_a_backup_without_its_environment(world):
+    users = Users(world)
+    store = create(users.store())
+    host = add_host(store, users.store())
+    backup = shutil.copy(store.ctl("backup", "create").strip(), world.dir)
+    declare(store).ctl("env", "grant", PROD, f"--host={host.name}")
+    users.link(host, PROD, "--unix-user", SHOP)
+    change(store, host, "DB_PASSWORD=rotated")
+
+    lose_and_restore(store, backup)
+    until_followed(store, host)
+    assert users.password(host, SHOP) == users.password(switch_off(host).start(), SHOP) == "rotated"
+    assert "--before-restore" in refusal(store, "env", "status", PROD)
+    bring_back(host, store)
+    store.ctl("env", "grant", PROD, f"--host={host.name}")
+    until_current(store)
+    assert users.password(host, SHOP) == "rotated"
+
+
+def test_a_single_host_that_has_lost_only_its_store_holds_on_to_its_saved_copy(world):
+    users = Users(world)
+    store = declare(users.store())
+    users.link(store, PROD, "--unix-user", SHOP)
+    backup = shutil.copy(store.ctl("backup", "create").strip(), world.dir)
+    change(store, store, "DB_PASSWORD=rotated")
+    run("rm", "-rf", "identity", "wal", "snapshot", "checkpoint", "progress", cwd=switch_off(store).dir)
+
+    store.start().ctl("backup", "restore", backup, "--yes")
+    until_held(store, "for DB_PASSWORD;")
+    assert users.password(store, SHOP) == users.password(store.restart(), SHOP) == "rotated"
+    store.ctl("env", "set", PROD, f"DB_PASSWORD={PASSWORD}")
+    assert users.password(store, SHOP) == PASSWORD
+    eventually(lambda: not holders(store), "the end of the hold")
