@@ -5,6 +5,7 @@ import os
 
 import pytest
 from harness import eventually, run
+from features.environments.status import until_held
 from features.situations import situations
 
 ENV = "shop/prod"
@@ -77,12 +78,15 @@ class Environments(situations.Row):
         self.assert_works(site)
 
     def test_restore(self):
-        """Running hosts return to the backup's secrets. The members need their master key or the recovery key."""
+        """Running hosts keep their newer secrets until you choose. The members need their master key or the recovery key."""
         site = self.shop(members=1, agents=1)
         backup = site.backup()
         site.ctl("env", "rotate", ENV)
         self.assert_works(site)
         site.restore(backup)
+        until_held(site.host, "DB_PASSWORD")
+        self.assertEqual(seen(site.host), "next")
+        site.ctl("env", "set", ENV, "--variables=backup")
         self.expect(site, "one")
         self.assert_works(site)
 

@@ -67,13 +67,16 @@ class SavedCopiesAndOverrides(situations.Row):
         self.expect_saved(site.host, "two@db2")
 
     def test_restore(self):
-        """The copy of a running host returns to the backup's values. Its overrides stay."""
+        """The copy of a running host keeps its newer values until you choose. Its overrides stay."""
         site = self.shop(members=1, agents=1)
         backup = site.backup()
         site.ctl("env", "set", PROD, "DB_PASSWORD=two")
         self.expect_saved(site.host, "two@db2")
         site.host.start()
         site.restore(backup)
+        self.expect_saved(site.host, "two@db2")
+        site.host.start()
+        site.ctl("env", "set", PROD, "--variables=backup")
         self.expect_saved(site.host, "one@db2")
 
     @pytest.mark.long

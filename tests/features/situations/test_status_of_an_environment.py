@@ -5,7 +5,7 @@ import os
 
 import pytest
 from features.environments.keys import PROD
-from features.environments.status import DAEMON, until_current, until_found
+from features.environments.status import DAEMON, until_current, until_found, until_held
 from harness import BUILD, eventually
 from features.situations import situations
 
@@ -63,12 +63,14 @@ class StatusOfAnEnvironment(situations.Row):
 
     @pytest.mark.long
     def test_restore(self):
-        """A process that has the backup's values is current again."""
+        """A host with newer values is outdated. Once you accept the backup's, a process that has those is current again."""
         site = self.shop(members=1, agents=1)
         backup = site.backup()
         site.ctl("env", "set", PROD, "DB_HOST=db2")
         until_found(site.host, "old_values")
         site.restore(backup)
+        until_held(site.host, "DB_HOST")
+        site.ctl("env", "set", PROD, "--variables=backup")
         until_current(site.host)
 
     @pytest.mark.long
