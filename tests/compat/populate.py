@@ -18,6 +18,7 @@ from compat import (
     off_flags,
     role_guard,
     saved,
+    sealed_backups,
     sites,
     subtrees,
 )
@@ -318,6 +319,11 @@ def create(workspace, target):
     root = workspace.directory / "held"
     root.mkdir(mode=0o700)
     pack("held", root, held.FILES, {"kind": "held"}, held.create(workspace, root))
+
+    root = workspace.directory / "sealed-backups"
+    root.mkdir(mode=0o700)
+    original = sealed_backups.create(workspace, root)
+    pack("sealed-backups", root, sealed_backups.FILES, {"kind": "sealed-backups"}, original)
 
     root = workspace.directory / "saved-restored"
     root.mkdir(mode=0o700)

@@ -22,6 +22,7 @@ from compat import (
     off_flags,
     role_guard,
     saved,
+    sealed_backups,
     sites,
     subtrees,
 )
@@ -230,6 +231,8 @@ def open_fixture(workspace, root, about):
         return kill_switches.read(workspace, root)
     if kind == "locks":
         return locks.read(workspace, root)
+    if kind == "sealed-backups":
+        return sealed_backups.read(workspace, root)
     if kind == "off-flags":
         return off_flags.read(workspace, root)
     if kind == "role-guard":

@@ -1,26 +1,23 @@
-//! Writes and reads the file of a backup.
+//! Writes and reads an unsealed backup, which is also the content of a sealed one.
 //!
 //! It is a gzipped tar file with `backup.json`, the [`Manifest`], followed by `snapshot.db`, the store in etcd's
-//! format.
+//! format. The private keys of the cluster's CA are always encrypted with the master key.
 
-use std::fs::File;
-use std::io::{self, Read, Write};
-use std::os::unix::fs::{FileExt, MetadataExt};
-use std::path::Path;
+use std::io::{self, BufRead, Read, Write};
 
 use cfgstore_client::seal::master::MasterKeys;
-use cfgstore_etcd_snapshot::{EtcdSnapshot, SnapshotError, SnapshotFile, TRAILER_BYTES};
+use cfgstore_etcd_snapshot::{EtcdSnapshot, TRAILER_BYTES};
 use cfgstore_join::{Address, Keychain};
-use flate2::{Compression, read::GzDecoder, write::GzEncoder};
+use flate2::{Compression, bufread::GzDecoder, write::GzEncoder};
 use serde::{Deserialize, Serialize};
-
-use crate::{OpenError, load_local_master_keys};
+use zeroize::Zeroizing;
 
 const MANIFEST_FILE: &str = "backup.json";
 const SNAPSHOT_FILE: &str = "snapshot.db";
-const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 const TAR_BLOCK_BYTES: u64 = 512;
 const MAX_MANIFEST_BYTES: u64 = 1 << 20;
+/// The name to which the envelope of the CA's keys is bound.
+const CA_KEYS: &[u8] = b"backup.json/sealed_ca_keys";
 
 /// The content of `backup.json`: the facts that a new machine needs besides the snapshot. An incompatible version must
 /// use another file name.
@@ -28,8 +25,16 @@ const MAX_MANIFEST_BYTES: u64 = 1 << 20;
 pub struct Manifest {
     /// When the backup was taken, in Unix milliseconds.
     pub time_ms: i64,
-    /// The cluster's CA with its keys, if the cluster comes from `cfgctl cluster create`.
+    /// The cluster's CA, if the cluster comes from `cfgctl cluster create`. It lacks its private keys if no master key
+    /// has opened `sealed_ca_keys`.
     pub keychain: Option<Keychain>,
+    /// The private keys of the `keychain`, in an envelope of the master key. Only releases up to 0.6.0 wrote them into
+    /// the keychain itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sealed_ca_keys: Option<String>,
+    /// Whether the whole file was sealed, which proves that a holder of the master key wrote it.
+    #[serde(skip)]
+    pub is_sealed: bool,
     /// The names and addresses of its members, starting with the one that took the backup.
     pub members: Vec<(String, Address)>,
     /// A hash that changes with the permanent identities, the reusable tokens and the CA.
@@ -44,96 +49,113 @@ pub struct Manifest {
     pub hook: Option<String>,
 }
 
-/// Writes a backup.
-pub fn write_archive(to: &File, manifest: &Manifest, snapshot: &EtcdSnapshot) -> io::Result<()> {
-    let mut archive = tar::Builder::new(GzEncoder::new(to, Compression::fast()));
-    let json = serde_json::to_vec_pretty(manifest)?;
+impl Manifest {
+    /// Returns whether this is a cluster's backup whose CA cannot issue certificates, because its key stays sealed.
+    pub fn lacks_ca_key(&self) -> bool {
+        self.keychain
+            .as_ref()
+            .is_some_and(|keychain| keychain.keys.is_empty())
+    }
+
+    /// Returns the keychain for a restored cluster. If the backup [lacks the CA's key](Manifest::lacks_ca_key), it has a
+    /// new CA.
+    pub fn usable_keychain(&self) -> cfgstore_client::Result<Option<Keychain>> {
+        match &self.keychain {
+            Some(keychain) if self.lacks_ca_key() => {
+                Keychain::new(keychain.authorities.certificate_secs).map(Some)
+            }
+            keychain => Ok(keychain.clone()),
+        }
+    }
+
+    /// Moves the CA's keys into their envelope. Without a master key, they are left out.
+    fn seal_ca_keys(&mut self, master: &MasterKeys) -> io::Result<()> {
+        let Some(keychain) = &mut self.keychain else {
+            return Ok(());
+        };
+        let keys = Zeroizing::new(serde_json::to_vec(&std::mem::take(&mut keychain.keys))?);
+        if !master.is_empty() {
+            let envelope = master.seal(CA_KEYS, &keys)?;
+            self.sealed_ca_keys = Some(String::from_utf8(envelope).map_err(io::Error::other)?);
+        }
+        Ok(())
+    }
+
+    /// Puts the CA's keys back into the keychain, if one of the master keys opens them.
+    fn open_ca_keys(&mut self, masters: &MasterKeys) -> io::Result<()> {
+        if let Some(keychain) = &mut self.keychain
+            && let Some(envelope) = &self.sealed_ca_keys
+            && let Some(keys) = masters.open(CA_KEYS, envelope.as_bytes())
+        {
+            keychain.keys = serde_json::from_slice(&keys)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the header of a private file in a tar archive.
+pub(crate) fn entry_header(time_ms: i64, size_bytes: u64) -> tar::Header {
     let mut header = tar::Header::new_gnu();
     header.set_mode(0o600);
-    header.set_mtime(manifest.time_ms as u64 / 1_000);
-    header.set_size(json.len() as u64);
-    archive.append_data(&mut header, MANIFEST_FILE, &json[..])?;
+    header.set_mtime(time_ms as u64 / 1_000);
+    header.set_size(size_bytes);
+    header
+}
+
+/// Returns the next entry, which must have this name.
+pub(crate) fn next_entry<'a, R: Read>(
+    entries: &mut tar::Entries<'a, R>,
+    name: &str,
+) -> io::Result<tar::Entry<'a, R>> {
+    let entry = entries.next().transpose()?;
+    let entry = entry.filter(|entry| *entry.path_bytes() == *name.as_bytes());
+    entry.ok_or_else(|| io::Error::other(format!("it lacks {name}")))
+}
+
+/// Writes an archive, in which the first of the `master` keys seals the CA's keys.
+pub(crate) fn write_archive(
+    to: impl Write,
+    manifest: &Manifest,
+    snapshot: &EtcdSnapshot,
+    master: &MasterKeys,
+) -> io::Result<()> {
+    let mut manifest = manifest.clone();
+    manifest.seal_ca_keys(master)?;
+    let header = |size_bytes| entry_header(manifest.time_ms, size_bytes);
+
+    let mut archive = tar::Builder::new(GzEncoder::new(to, Compression::fast()));
+    let json = serde_json::to_vec_pretty(&manifest)?;
+    archive.append_data(&mut header(json.len() as u64), MANIFEST_FILE, &json[..])?;
 
     // The `tar` crate takes an entry's content from a reader, but a snapshot can only be sent to a writer. So the crate
     // gets empty content and writes only the header. The content and its padding are added here.
     let bytes = snapshot.database_bytes() + TRAILER_BYTES;
-    header.set_size(bytes);
-    archive.append_data(&mut header, SNAPSHOT_FILE, io::empty())?;
+    archive.append_data(&mut header(bytes), SNAPSHOT_FILE, io::empty())?;
     snapshot.write_to(archive.get_mut())?;
     let padding = bytes.next_multiple_of(TAR_BLOCK_BYTES) - bytes;
     archive.get_mut().write_all(&vec![0; padding as usize])?;
     archive.into_inner()?.finish().map(drop)
 }
 
-/// Opens a backup or a plain snapshot. A backup is extracted into a nameless file in `scratch_dir`. A plain snapshot
-/// gets a default manifest with the modification time of its file.
-pub fn open_file(
-    file: File,
-    path: &Path,
-    scratch_dir: &Path,
-    skip_hash_check: bool,
-    _keys: &MasterKeys,
-) -> Result<(Manifest, SnapshotFile), OpenError> {
-    let io_error = SnapshotError::io(path);
-    let metadata = file.metadata().map_err(io_error)?;
-    // A plain snapshot must be a regular file. Anything else, such as a pipe, is assumed to carry an archive.
-    if metadata.is_file() && !is_gzipped(&file) {
-        let manifest = Manifest {
-            time_ms: metadata.mtime().saturating_mul(1_000),
-            ..Manifest::default()
-        };
-        return Ok((manifest, SnapshotFile::of_file(file, path, skip_hash_check)?));
-    }
-
-    let io_error = |error| {
-        io_error(io::Error::other(format!(
-            "{error} (while extracting it into {})",
-            scratch_dir.display()
-        )))
-    };
-    let extracted = tempfile::tempfile_in(scratch_dir).map_err(io_error)?;
-    let manifest = read_archive(file, Some(&extracted)).map_err(io_error)?;
-    Ok((manifest, SnapshotFile::of_file(extracted, path, skip_hash_check)?))
-}
-
-fn is_gzipped(file: &File) -> bool {
-    let mut start = [0; 2];
-    file.read_exact_at(&mut start, 0).is_ok() && start == GZIP_MAGIC
-}
-
-/// Like [`open_file`], with the directory for temporary files.
-pub fn open(
-    path: &Path,
-    skip_hash_check: bool,
-    keys: &MasterKeys,
-) -> Result<(Manifest, SnapshotFile), OpenError> {
-    let file = File::open(path).map_err(SnapshotError::io(path))?;
-    open_file(file, path, &cfgstore_os::scratch_dir(), skip_hash_check, keys)
-}
-
-/// Returns the keys with which this machine can open a backup: those in its data directory, and the recovery key.
-pub fn available_master_keys(data_dir: &Path, recovery_key: Option<&MasterKeys>) -> MasterKeys {
-    let mut keys = load_local_master_keys(data_dir);
-    keys.extend(recovery_key.cloned().unwrap_or_default());
-    keys
-}
-
-/// Reads the manifest. With `snapshot`, it also extracts the snapshot there and verifies the archive's checksum.
-pub fn read_archive(from: File, snapshot: Option<&File>) -> io::Result<Manifest> {
+/// Reads the manifest. With `snapshot`, it also extracts the snapshot there, and reads `from` to its end.
+pub(crate) fn read_archive(
+    from: &mut dyn BufRead,
+    masters: &MasterKeys,
+    snapshot: Option<&mut dyn Write>,
+) -> io::Result<Manifest> {
     let mut archive = tar::Archive::new(GzDecoder::new(from));
     // The entries must come in the order in which `write_archive` writes them.
     let mut entries = archive.entries()?.raw(true);
-    let mut next_entry = |name: &str| {
-        let entry = entries.next().transpose()?;
-        let entry = entry.filter(|entry| *entry.path_bytes() == *name.as_bytes());
-        entry.ok_or_else(|| io::Error::other(format!("it lacks {name}")))
-    };
+    let json = next_entry(&mut entries, MANIFEST_FILE)?.take(MAX_MANIFEST_BYTES);
+    let mut manifest: Manifest = serde_json::from_reader(json)?;
+    manifest.open_ca_keys(masters)?;
 
-    let manifest = serde_json::from_reader(next_entry(MANIFEST_FILE)?.take(MAX_MANIFEST_BYTES))?;
-    if let Some(mut snapshot) = snapshot {
-        io::copy(&mut next_entry(SNAPSHOT_FILE)?, &mut snapshot)?;
-        // Gzip's checksum is verified only when the stream is read to its end.
-        io::copy(&mut archive.into_inner(), &mut io::sink())?;
+    if let Some(snapshot) = snapshot {
+        io::copy(&mut next_entry(&mut entries, SNAPSHOT_FILE)?, snapshot)?;
+        // Gzip verifies its checksum only at the end of its stream, and age that nothing was cut off or appended.
+        let mut decoder = archive.into_inner();
+        io::copy(&mut decoder, &mut io::sink())?;
+        io::copy(decoder.into_inner(), &mut io::sink())?;
     }
     Ok(manifest)
 }

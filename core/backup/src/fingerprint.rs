@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX};
+use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX, SEALING_CHECK_KEY};
 use cfgstore_common::namespace::INVITE_PREFIX;
 use cfgstore_store::{Secret, State};
 
@@ -50,7 +50,7 @@ pub fn kept_hash(state: &State) -> u64 {
     let hasher = &mut DefaultHasher::new();
     access_hash(state).hash(hasher);
     let folders = state.environments().map(|environment| environment.folder());
-    for prefix in folders.chain([CHECKS_KEY, DATA_KEYS_PREFIX].map(String::from)) {
+    for prefix in folders.chain([CHECKS_KEY, SEALING_CHECK_KEY, DATA_KEYS_PREFIX].map(String::from)) {
         for record in records_below(state, prefix.as_bytes()) {
             (record.key(), record.mod_revision()).hash(hasher);
         }

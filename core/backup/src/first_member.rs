@@ -69,7 +69,7 @@ pub async fn create_identity(
     };
     let local_keychain = identity.keychain().ok().filter(is_at_least_as_new);
     let keeps_keychain = local_keychain.is_some();
-    let Some(keychain) = local_keychain.or(backup.keychain.clone()) else {
+    let Some(keychain) = local_keychain.or(backup.usable_keychain()?) else {
         check_single_host(&identity, &placement)?;
         return Ok(None);
     };

@@ -7,12 +7,14 @@
 
 mod archive;
 mod error;
+mod file;
 mod fingerprint;
 pub mod first_member;
 mod join_records;
 mod merge;
 mod present;
 mod restore;
+mod sealed;
 mod wording;
 
 use std::collections::BTreeMap;
@@ -23,13 +25,15 @@ use cfgstore_join::MissingMachine;
 use chrono::{DateTime, NaiveDateTime};
 use serde::{Deserialize, Serialize};
 
-pub use archive::{Manifest, available_master_keys, open, open_file, read_archive, write_archive};
+pub use archive::Manifest;
 pub use cfgstore_os::data_dir::default_backup_dir as default_dir;
 pub use error::OpenError;
+pub use file::{available_master_keys, open, open_file, read_manifest, write};
 pub use fingerprint::{access_hash, kept_hash};
 pub use merge::{Kept, KeptChange};
 pub use present::{Present, Unreadable, keys_changed_after};
 pub use restore::{Restore, RevisionJump, load_local_master_keys, read_recovery_key};
+pub use sealed::key_ids;
 
 /// Starts each warning about backups in a member's status.
 pub const WARNING_PREFIX: &str = "backups: ";
@@ -93,6 +97,9 @@ pub struct StoreOverview {
     /// The running member's [`kept_hash`].
     #[serde(default)]
     pub kept_hash: Option<u64>,
+    /// Whether the member has a master key with which it would seal its backups, if somebody showed a copy of it.
+    #[serde(default)]
+    pub awaits_recovery_key: bool,
     /// Whether the running member reaches no majority.
     #[serde(default)]
     pub is_cut_off: bool,

@@ -70,8 +70,17 @@ impl SnapshotFile {
 
     /// Like [`SnapshotFile::open`], for an open file that errors call `path`.
     pub fn of_file(file: File, path: &Path, skip_hash_check: bool) -> Result<SnapshotFile, SnapshotError> {
-        let io_error = SnapshotError::io(path);
-        let file_bytes = file.metadata().map_err(io_error)?.len();
+        let file_bytes = file.metadata().map_err(SnapshotError::io(path))?.len();
+        SnapshotFile::of_content(file, file_bytes, path, skip_hash_check)
+    }
+
+    /// Like [`SnapshotFile::of_file`], for anything that can be read at an offset.
+    pub fn of_content(
+        content: impl FileExt + Send + Sync + 'static,
+        file_bytes: u64,
+        path: &Path,
+        skip_hash_check: bool,
+    ) -> Result<SnapshotFile, SnapshotError> {
         let has_trailer = file_bytes % SECTOR_BYTES == TRAILER_BYTES;
         let content_bytes = if has_trailer {
             file_bytes - TRAILER_BYTES
@@ -79,14 +88,14 @@ impl SnapshotFile {
             file_bytes
         };
         // Check the format first, because its errors are more useful than a checksum mismatch.
-        let bolt = BoltFile::open(file.try_clone().map_err(io_error)?, path, content_bytes)?;
+        let bolt = BoltFile::open(Box::new(content), path, content_bytes)?;
         if !skip_hash_check {
             if !has_trailer {
                 return Err(SnapshotError::HashMissing {
                     path: path.to_owned(),
                 });
             }
-            if !matches_trailer(&file, content_bytes).map_err(io_error)? {
+            if !matches_trailer(bolt.content(), content_bytes).map_err(SnapshotError::io(path))? {
                 return Err(SnapshotError::HashMismatch {
                     path: path.to_owned(),
                 });
@@ -523,7 +532,7 @@ impl Numbering {
     }
 }
 
-fn matches_trailer(file: &File, content_bytes: u64) -> std::io::Result<bool> {
+fn matches_trailer(file: &dyn FileExt, content_bytes: u64) -> std::io::Result<bool> {
     let mut hash = digest::Context::new(&digest::SHA256);
     let mut buffer = vec![0; 1 << 20];
     let mut offset = 0;

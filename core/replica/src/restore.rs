@@ -19,7 +19,7 @@ use crate::error::{ConfigError, OpenError};
 use crate::identity::{self, Identity};
 use crate::position::Position;
 use crate::raft::types::{MemberNode, Membership, StoredMembership, from_wal_id};
-use crate::snapshot::{SnapshotDir, file_name, load};
+use crate::snapshot::SnapshotDir;
 use crate::wal;
 use crate::wal::format::{LogId, Record};
 use crate::wal::log::LogSettings;
@@ -54,13 +54,6 @@ pub struct RestoredMember {
 /// it.
 pub fn restore(config: &MemberConfig, store: &Store) -> Result<RestoredMember, OpenError> {
     restore_on(Arc::new(RealDisk), config, store)
-}
-
-/// Loads the result of [`restore`] as a member's first start does, but starts nothing.
-pub fn read_restored(config: &MemberConfig, member: RestoredMember) -> Result<Store, OpenError> {
-    let file = config.data_dir.join(data_dir::SNAPSHOT).join(file_name(RESTORED));
-    let loaded = load(&RealDisk, &file, member.group_id);
-    Ok(loaded.map_err(OpenError::snapshot)?.0)
 }
 
 pub(crate) fn restore_on(

@@ -1,4 +1,4 @@
-//! The master keys, with which a cluster protects the secrets of its environments.
+//! The master keys, with which a cluster protects its backups and the secrets of its environments.
 //!
 //! Each environment has *data keys*, which encrypt its secrets. The store holds those in *envelopes*, encrypted with a
 //! master key. Master keys are only files on the members, so a backup of the store alone reveals no secret.
@@ -23,6 +23,9 @@ use crate::{Keyring, MAX_KEYS, SealError, managed_id};
 /// The store key under which the [checks](MasterKeys::check) are kept, one on each line. The last is that of the
 /// current master key.
 pub const CHECKS_KEY: &str = "/_cfgstore/env/master";
+/// The store key with the check of the master key that seals whole backups. It exists once an administrator has shown a
+/// copy of that key, and is never removed, so that a store never returns to unsealed backups.
+pub const SEALING_CHECK_KEY: &str = "/_cfgstore/env/sealing";
 /// The prefix of the store keys under which the data keys are kept. The environment's name follows it. The value has
 /// one envelope on each line, and the last holds the current data key.
 pub const DATA_KEYS_PREFIX: &str = "/_cfgstore/env/keys/";
@@ -40,6 +43,14 @@ pub fn lines(record: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
     record
         .split(|byte| *byte == b'\n')
         .filter(|line| !line.is_empty())
+}
+
+/// How a member protects its next backup.
+pub struct BackupKey {
+    /// The master key that seals it. It is empty if the store has none, or this member lacks it.
+    pub master: MasterKeys,
+    /// Whether that key seals the whole backup, and not only the private keys of the cluster's CA.
+    pub seals_everything: bool,
 }
 
 /// Any number of master keys. The first one encrypts.
@@ -179,18 +190,26 @@ impl MasterKeys {
     /// skipped, and `None` means that none has opened.
     pub fn data_keys(&self, store_key: &[u8], record: &[u8]) -> Option<Keyring> {
         let open = |envelope| {
-            let line = Zeroizing::new(
-                self.0
-                    .iter()
-                    .find_map(|master| master.open(store_key, envelope).ok())?,
-            );
+            let line = self.open(store_key, envelope)?;
             Keyring::from_line(str::from_utf8(&line).ok()?)
         };
         lines(record).filter_map(open).reduce(Keyring::followed_by)
     }
 
+    /// Returns the bytes of each key, from which further keys can be derived.
+    pub fn secrets(&self) -> impl Iterator<Item = &[u8]> {
+        self.0.iter().map(Keyring::primary_secret)
+    }
+
+    /// Decrypts the result of [`MasterKeys::seal`], if one of these keys opens it.
+    pub fn open(&self, store_key: &[u8], envelope: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+        let mut keys = self.0.iter();
+        keys.find_map(|master| master.open(store_key, envelope).ok())
+            .map(Zeroizing::new)
+    }
+
     /// Encrypts `plain` with the first master key, and binds the result to `store_key`.
-    fn seal(&self, store_key: &[u8], plain: &[u8]) -> io::Result<Vec<u8>> {
+    pub fn seal(&self, store_key: &[u8], plain: &[u8]) -> io::Result<Vec<u8>> {
         let first = self.0.first().ok_or(io::ErrorKind::NotFound)?;
         first
             .seal(store_key, plain)

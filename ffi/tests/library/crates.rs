@@ -6,7 +6,7 @@ use std::process::Command;
 const OURS: &str = "client common discovery documents environment etcd-snapshot flags gateway host http join \
                     link-values links local mirror notify os paths promotion proto releases replica schema seal \
                     server-base server-core store tls vocabulary write-warnings";
-const OF_THE_PROGRAMS: &str = "clap hickory-proto mimalloc openidconnect signal-hook tracing-subscriber";
+const OF_THE_PROGRAMS: &str = "age clap hickory-proto mimalloc openidconnect signal-hook tracing-subscriber";
 
 #[test]
 fn the_libraries_compile_nothing_that_only_the_programs_need() {

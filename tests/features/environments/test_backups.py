@@ -29,14 +29,14 @@ def test_a_backup_follows_each_kind_of_change(world):
     restarted.restart()
     rotated.ctl("env", "rotate", PROD)
     replaced.ctl("env", "rotate", "--master", world.dir / "key")
-    eventually(lambda: all(map(added, stores[1:])), secs=60)
+    eventually(lambda: all(map(added, stores[1:-1])), secs=60)
     assert newest_has(restarted, envelope(restarted)[1])
     assert "Verified" in replaced.ctl("backup", "verify", "--recovery-key", world.dir / "key")
 
     changed.ctl("env", "set", PROD, "DB_PASSWORD=third")
     third = envelope(changed)[1]
     eventually(lambda: newest_has(changed, third) and len(backups(changed, "variables")) == 1, secs=60, pause=0.2)
-    for store, files in zip(stores, before):
+    for store, files in zip(stores[:-1], before):
         assert {*backups(store, "scheduled"), *backups(store, "manual")} == {
             it for it in files if "scheduled" in it.name or "manual" in it.name
         }

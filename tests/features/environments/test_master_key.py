@@ -58,7 +58,10 @@ def test_the_old_key_opens_nothing_later_and_the_new_file_everything(world, old,
     store.ctl("backup", "verify", earlier, "--recovery-key", new)
 
     restored = world.store()
-    restored.ctl("backup", "restore", store.ctl("backup", "create").strip(), "--recovery-key", old)
+    backup = store.ctl("backup", "create").strip()
+    assert "is sealed" in refusal(restored, "backup", "restore", backup, "--recovery-key", old)
+    store.ctl("snapshot", "save", later := world.dir / "later.db")
+    restored.ctl("backup", "restore", later, "--recovery-key", old)
     assert "DB_PASSWORD is locked" in refusal(restored, "env", "get", PROD, "DB_PASSWORD")
     assert "env unlock" in refusal(restored, "env", "set", PROD, "DB_PASSWORD=under-the-old-key")
     saved = new.read_text()

@@ -3,10 +3,11 @@
 import base64
 import json
 import os
+import shutil
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import BUILD, eventually, run
-from operations.join.joining import add_host, add_member, create, three_members, voters
+from operations.join.joining import add_host, add_member, create, master_key, three_members, voters
 
 from features.environments.keys import PASSWORD, PROD, STAGING, declare, decrypt, envelope, master_keys, refusal, reveal
 
@@ -14,6 +15,12 @@ from features.environments.keys import PASSWORD, PROD, STAGING, declare, decrypt
 def status(host):
     report = json.loads(host.ctl("status", "--json"))
     return json.dumps(report | {"history": None, "old_revisions": None})
+
+
+def forget_master_keys(member):
+    member.stop()
+    shutil.rmtree(member.dir / "master-keys")
+    return member.start()
 
 
 def test_a_single_host_grows_and_is_replaced(world):
@@ -28,7 +35,14 @@ def test_a_single_host_grows_and_is_replaced(world):
 
 
 def test_two_members_create_the_key_at_once_while_the_third_cannot_save_it(world):
-    a, b, c = three_members(world)
+    a, b, c = members = three_members(world)
+    # While no environment depends on it, a master key that every member has lost is replaced.
+    for member in members:
+        member.stop()
+        shutil.rmtree(member.dir / "master-keys")
+    for member in members:
+        member.start(wait=False)
+    eventually(lambda: all(member.try_ctl("put", "/up", "1").returncode == 0 for member in members))
     (c.dir / "master-keys").touch()
     with ThreadPoolExecutor() as pool:
         list(pool.map(declare, (a, b), (PROD, STAGING)))
@@ -40,7 +54,11 @@ def test_two_members_create_the_key_at_once_while_the_third_cannot_save_it(world
 
 def test_the_only_member_with_the_key_cannot_be_removed(world):
     first = create(world.store())
-    (add_member(first, world.store()).dir / "master-keys").touch()
+    second = add_member(first, world.store())
+    second.stop()
+    shutil.rmtree(second.dir / "master-keys")
+    (second.dir / "master-keys").touch()
+    second.start()
     assert "master key" in refusal(declare(first), "cluster", "remove", first.name)
 
 
@@ -49,6 +67,7 @@ def test_restores_with_and_without_the_recovery_key(world):
     wrong.write_bytes(base64.b64encode(os.urandom(32)))
     assert "exists" in refusal(old, "env", "recovery-key", wrong)
     assert "env recovery-key" in status(old) and "env recovery-key" in old.ctl("cluster", "status")
+    unsealed = old.ctl("backup", "create").strip()
     old.ctl("env", "recovery-key", key)
     assert "recovery" not in status(old) and key.stat().st_mode & 0o777 == 0o600
     old.ctl("env", "rotate", PROD)
@@ -64,7 +83,7 @@ def test_restores_with_and_without_the_recovery_key(world):
     assert "plaintext" in refusal(new, "put", "/shop/prod/env/DB_PASSWORD", '"x"')
 
     late, named = world.store(), f"{PROD} (DB_PASSWORD)"
-    assert named in late.try_ctl("backup", "restore", backup).stderr and named in status(late)
+    assert named in late.try_ctl("backup", "restore", unsealed).stderr and named in status(late)
     late.ctl("env", "set", PROD, "NAME=Other")
     for command in ("get", PROD, "DB_PASSWORD"), ("set", PROD, "DB_PASSWORD=x"), ("rotate", PROD), ("create", "blog"):
         assert "env unlock" in refusal(late, "env", *command)
@@ -82,10 +101,12 @@ def test_restores_with_and_without_the_recovery_key(world):
 def test_a_team_goes_on_without_its_recovery_key(world):
     old = declare(create(world.store()), PROD, STAGING)
     web, before = add_host(old, world.store(), "--env", PROD), envelope(old)
-    old.ctl("env", "recovery-key", world.dir / "key")
     backup, new = old.ctl("backup", "create").strip(), world.store()
+    old.ctl("env", "recovery-key", world.dir / "key")
     old.kill()
-    new.ctl("backup", "restore", backup)
+    # The machine has the CA, so that the host follows it, but not the master key.
+    new.ctl("backup", "restore", backup, master_key(old))
+    forget_master_keys(new)
     second = add_member(new, world.store())
     assert f"{PROD} (DB_PASSWORD)" in new.ctl("env", "rotate", PROD, "--recovery-key-lost")
     new.ctl("env", "set", PROD, "DB_PASSWORD=again")
@@ -98,8 +119,8 @@ def test_a_team_goes_on_without_its_recovery_key(world):
 
 def test_a_renamed_member_keeps_the_grants_and_a_found_key_must_be_saved(world):
     old, first, second = create(declare(world.store())), world.dir / "first", world.dir / "second"
-    old.ctl("env", "recovery-key", first)
     backup, new = old.ctl("backup", "create").strip(), world.store()
+    old.ctl("env", "recovery-key", first)
     old.kill()
     new.ctl("backup", "restore", backup, "--name", "renamed")
     new.ctl("env", "rotate", PROD, "--recovery-key-lost")

@@ -176,8 +176,8 @@ def test_a_removed_container_loses_the_copy_too(world):
 @pytest.mark.parametrize("knows_token", [True, False])
 def test_containers_outlive_a_stranger_and_a_restore_without_the_recovery_key(world, knows_token):
     member, volume, key = shop(world), folder(world), world.dir / "recovery.key"
-    member.ctl("env", "recovery-key", key)
     backup = shutil.copy(member.ctl("backup", "create").strip(), world.dir)
+    member.ctl("env", "recovery-key", key)
     if not knows_token:
         member.settings[TOKEN] = new_token(member, "--env=shop/prod")
     options, exported = {"env": member.settings, "volume": volume}, with_copy(world, member)
@@ -189,7 +189,13 @@ def test_containers_outlive_a_stranger_and_a_restore_without_the_recovery_key(wo
     every = running, restarted, lent.until("does not match"), start(world, *IDLE, env=exported).until("does not match")
     assert {password(it) for it in every} == {"swordfish"}
 
-    wipe(member).ctl("backup", "restore", backup, f"--name={member.name}", *placement(member))
+    # The member gets the CA, so that the containers trust it, but loses the master key before they can reach it.
+    restore = "backup", "restore", backup, "--recovery-key", key, f"--name={member.name}", *placement(member)
+    wipe(member).stop()
+    run(member.build / "cfgctl", "--no-start", "--timeout=0.2", *restore, "--yes", env=member.env())
+    for keys in list(member.dir.rglob("master-keys")):
+        shutil.rmtree(keys)
+    member.start()
     member.ctl("put", "/shop/n", "8")
     for container in every:
         if knows_token:

@@ -34,6 +34,13 @@ def add_host(member, host, *options):
     return host
 
 
+def master_key(member):
+    """Returns the option with a copy of a member's master key. The store does not learn of it, so it seals no backup."""
+    copy = member.dir.with_name(f"{member.dir.name}.key")
+    copy.write_text("".join(file.read_text() for file in member.dir.glob("master-keys/*.key")))
+    return f"--recovery-key={copy}"
+
+
 def voters(member):
     members = json.loads(member.ctl("member", "list", "--json"))["members"]
     return sorted(found["name"] for found in members if not found["is_learner"])

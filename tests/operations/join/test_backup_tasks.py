@@ -116,6 +116,7 @@ def test_a_verification_says_which_secrets_it_could_open(world):
     for each in keyring, wrong_keyring:
         a.ctl("keys", "new", f"--keyring={each}", "--pattern=/shop/db")
     a.ctl("put", "/shop/db", "1", f"--keyring={keyring}")
+    unsealed = backup(a)
     a.ctl("env", "recovery-key", key)
     wrong_key.write_text("A" * 43 + "=")
     verify = "backup", "verify", backup(a)
@@ -126,12 +127,13 @@ def test_a_verification_says_which_secrets_it_could_open(world):
     a.ctl(*RESTORE, verify[-1], "--yes", f"--keyring={keyring}")
     assert a.ctl("get", "/shop/db", f"--keyring={keyring}") == "1\n"
     a.stop()
-    assert "DB_PASSWORD" in laptop.ctl(*verify, code=1)
+    assert "only its checksum" in laptop.ctl(*verify, code=1)
+    assert "DB_PASSWORD" in laptop.ctl("backup", "verify", unsealed, code=1)
     verify += (f"--recovery-key={key}",)
     assert "/shop/db" in laptop.ctl(*verify, f"--keyring={wrong_keyring}", code=1)
     assert "Verified" in laptop.ctl(*verify, f"--keyring={keyring}", "--strict", CFGSTORE_CONTEXT="unreachable")
     os.truncate(verify[2], os.path.getsize(verify[2]) - 4)
-    laptop.ctl(*verify, code=2)
+    assert "altered" in refusal(a, *verify)
     assert not laptop.files()
     assert not (world.dir / "none").exists()
 

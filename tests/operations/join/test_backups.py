@@ -16,6 +16,7 @@ from operations.join.joining import (
     add_host,
     add_member,
     create,
+    master_key,
     placement,
     restore_after_loss,
     three_members,
@@ -73,12 +74,12 @@ def test_hosts_follow_a_lost_cluster_to_a_new_machine(world: World, size: int) -
     file = shutil.copy(backups(a)[-1], world.dir)
     a.ctl("put", "/shop/n", "2")
     reads(web, "2")
-    new = world.store()
-    assert "still has a majority" in new.try_ctl("backup", "restore", file, f"--name={a.name}").stderr
+    new, key = world.store(), master_key(a)
+    assert "still has a majority" in new.try_ctl("backup", "restore", file, key, f"--name={a.name}").stderr
     for member in members:
         member.remove()
     # All members have the same IP address here, so the port chooses one.
-    assert members[-1].name in new.ctl("backup", "restore", file, f"--port={members[-1].ports[0]}")
+    assert members[-1].name in new.ctl("backup", "restore", file, key, f"--port={members[-1].ports[0]}")
     reads(web, "1")
     eventually(lambda: web.try_ctl("put", "/shop/n", "3").returncode == 0)
     reads(new, "3")
@@ -188,9 +189,9 @@ def test_a_rotation_takes_a_backup_and_an_older_one_tells_hosts_what_to_do(world
     web.restart()
     eventually(lambda: (web.dir / "cluster/ca.crt").read_text().count("BEGIN") == 1)
     eventually(lambda: authority in (web.dir / "cluster/ca.crt").read_text())
+    new, key = world.store(), master_key(a)
     a.remove()
-    new = world.store()
-    new.ctl("backup", "restore", old)
+    new.ctl("backup", "restore", old, key)
     eventually(lambda: f"cluster remove {web.name}" in web.try_ctl("cluster", "status").stdout)
     new.ctl("cluster", "remove", web.name)
     web.ctl("join", token(new), "--set-aside")

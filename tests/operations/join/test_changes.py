@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from harness import PATIENCE_SECS, eventually, free_port, run
 
-from operations.join.joining import add_host, add_member, create, placement, three_members, token, voters
+from operations.join.joining import add_host, add_member, create, master_key, placement, three_members, token, voters
 
 TOKEN = "CFGSTORE_JOIN_TOKEN"
 READ = 'try { echo cfgstore_get("/shop/n", "none"); } catch (Exception $e) { echo "refused"; }'
@@ -159,7 +159,7 @@ def test_hosts_follow_a_restore_to_another_address(world, a):
     file, new = a.ctl("backup", "create").strip(), world.store()
     late = add_host(a, world.store(), "--prefix=/shop/")
     a.kill()
-    new.ctl("backup", "restore", file, "--name=new", *placement(new))
+    new.ctl("backup", "restore", file, master_key(a), "--name=new", *placement(new))
     assert "no rights to keep" in late.try_ctl("join", token(new), "--keep-rights").stderr
     assert late.name in late.ctl("join", token(new, "--prefix=/shop/"))
     with reading(world, web):
@@ -178,7 +178,7 @@ def test_a_copy_with_the_token_of_another_cluster_serves_nothing(world, a, stagi
     if staging_is == "restored":
         file = a.ctl("backup", "create").strip()
         a.stop()
-        staging.ctl("backup", "restore", file, "--name=staging", *placement(staging))
+        staging.ctl("backup", "restore", file, master_key(a), "--name=staging", *placement(staging))
         a.start()
     else:
         create(staging)

@@ -260,6 +260,8 @@ def reverted_disks(world, a):
 def test_the_displays_agree_and_their_next_step_repairs(world, start, row, alerts):
     run("ip", "address", "replace", f"{OLD}/32", "dev", "lo")
     member = start(world)
+    # Until then, doctor alone reports a problem.
+    member.try_ctl("env", "recovery-key", world.dir / "recovery.key")
     displays, steps, remedy = Displays(world, member), row(world, member), None
     with contextlib.suppress(StopIteration):
         while True:

@@ -3,7 +3,7 @@
 import pytest
 from harness import eventually
 
-from operations.join.joining import add_member, create, placement, shifted_clock, three_members, token, voters
+from operations.join.joining import add_member, create, master_key, placement, shifted_clock, three_members, token, voters
 
 
 def status(member):
@@ -94,7 +94,7 @@ def test_a_copy_on_a_spare_machine_never_stops_the_original(world):
     file = a.ctl("backup", "create").strip()
     a.stop()
     b.stop()
-    spare.ctl("backup", "restore", file, f"--name={b.name}", *placement(spare))
+    spare.ctl("backup", "restore", file, master_key(a), f"--name={b.name}", *placement(spare))
     # Not even if a member of the copy has the address of one of the original's.
     heir = world.store()
     heir.ports = b.ports

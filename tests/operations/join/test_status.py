@@ -83,8 +83,8 @@ def test_a_copy_is_told_from_a_restart(world):
 def test_each_loss_of_a_member_names_the_next_command(world):
     a, b, c = three_members(world)
     web = add_host(a, world.store())
-    eventually(lambda: (found := status(b))["failures_tolerated"] == 1 and len(found["findings"]) == 1)
-    assert "never leave" in b.ctl("cluster", "status")
+    eventually(lambda: (found := status(b))["failures_tolerated"] == 1 and len(found["findings"]) == 2)
+    assert all(advice in b.ctl("cluster", "status") for advice in ("never leave", "not sealed"))
     c.kill()
     eventually(lambda: f"cfgctl cluster remove {c.name}" in screen(b))
     assert f"member {c.name} is down" in complaints(a)

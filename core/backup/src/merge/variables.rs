@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use cfgstore_client::environment::{Name, Stored, Text};
 use cfgstore_client::seal::Keyring;
-use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX, MasterKeys, SAVED_CHECK_KEY, lines};
+use cfgstore_client::seal::master::{
+    CHECKS_KEY, DATA_KEYS_PREFIX, MasterKeys, SAVED_CHECK_KEY, SEALING_CHECK_KEY, lines,
+};
 use cfgstore_common::namespace::{DESCRIBED_PREFIX, IMPORTED_PREFIX};
 use cfgstore_store::{DECLARED_PREFIX, State};
 
@@ -79,8 +81,8 @@ pub(super) fn keep_encryption_keys(sides: Sides<'_>, writes: &mut Writes<'_>, ke
         }
     }
 
-    // These say for which master key the recovery key was saved.
-    for key in [SAVED_CHECK_KEY].map(str::as_bytes) {
+    // These say for which master key the recovery key was saved, and which one seals the backups.
+    for key in [SAVED_CHECK_KEY, SEALING_CHECK_KEY].map(str::as_bytes) {
         if sides.present.is_server_key(key) && value_of(sides.present, key) != value_of(sides.base, key) {
             writes.copy(sides.present, key);
         }

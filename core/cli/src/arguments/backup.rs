@@ -32,7 +32,10 @@ pub enum BackupCommand {
     /// The deletions of users, the revocations and the rotations since the backup stay, and so do the hosts that have
     /// joined. If variables differ from the backup, the command asks which ones the sites are to have.
     Restore(BackupRestore),
-    /// Restore a backup into a temporary directory, and decrypt its secrets; exit with 0 if that works
+    /// Open a backup, load its data, and decrypt its secrets; exit with 0 if that works
+    ///
+    /// Without its key, a sealed backup is only compared with its checksum, and the command fails. On a member, a
+    /// --recovery-key that passes counts as saved, so the store seals its backups from then on.
     Verify(BackupVerify),
 }
 
@@ -43,7 +46,7 @@ pub struct BackupVerify {
     /// The file from `cfgctl env recovery-key` [default: this member's own keys]
     #[arg(long, value_name = "FILE")]
     pub recovery_key: Option<PathBuf>,
-    /// Also fail if secrets were not tried with the recovery key, or sealed values with a --keyring
+    /// Also fail if the backup is not sealed or was not tried with the recovery key, or sealed values with a --keyring
     #[arg(long)]
     pub strict: bool,
 }
@@ -72,7 +75,7 @@ pub struct BackupRestore {
     /// Confirm that you trust all users with passwords in a backup that was made before `cluster create`
     #[arg(long)]
     pub keep_users: bool,
-    /// The file from `cfgctl env recovery-key`, without which secrets stay locked on a new machine
+    /// The file from `cfgctl env recovery-key`, which a new machine needs for a sealed backup, the secrets and the CA
     #[arg(long, value_name = "FILE")]
     pub recovery_key: Option<PathBuf>,
 }
@@ -107,6 +110,9 @@ pub enum SnapshotCommand {
         /// Accept a file without a checksum, such as one from etcd's data directory
         #[arg(long)]
         skip_hash_check: bool,
+        /// The file from `cfgctl env recovery-key`, for a sealed backup [default: this member's own keys]
+        #[arg(long, value_name = "FILE")]
+        recovery_key: Option<PathBuf>,
     },
     /// Create the data directory (--data-dir) of a new cluster's member from a snapshot file
     ///
@@ -125,7 +131,7 @@ pub enum SnapshotCommand {
 pub struct Restore {
     /// A backup, or a snapshot from cfgstore or from etcd
     pub file: PathBuf,
-    /// The file from `cfgctl env recovery-key`, without which secrets stay locked
+    /// The file from `cfgctl env recovery-key`, which a sealed backup and the secrets need
     #[arg(long, value_name = "FILE")]
     pub recovery_key: Option<PathBuf>,
     /// The variables that running sites get where theirs differ from the snapshot. Use the same for all members
@@ -174,6 +180,9 @@ pub struct Migrate {
     pub from: String,
     #[command(flatten)]
     pub source_security: SourceSecurity,
+    /// The file from `cfgctl env recovery-key`, for a sealed backup [default: this member's own keys]
+    #[arg(long, value_name = "FILE")]
+    pub recovery_key: Option<PathBuf>,
     /// Copy only keys with this prefix; one that ends in a letter or digit means that key and the folder below it
     /// [default: all]
     #[arg(long, default_value = "", hide_default_value = true)]

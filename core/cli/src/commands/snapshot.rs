@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use cfgstore_backup::{Present, RevisionJump, StoreOverview, default_dir, read_recovery_key};
+use cfgstore_client::seal::master::MasterKeys;
 use cfgstore_client::{Client, cause};
 use cfgstore_etcd_snapshot::{Loaded, SnapshotFile};
 use cfgstore_os::StagedFile;
@@ -18,8 +19,11 @@ use crate::arguments::{Connection, Restore, SnapshotCommand};
 use crate::clients::connect_without_starting;
 use crate::failure::Failure;
 use crate::output::{Output, human_bytes};
-use crate::print::restore::{describe_kept, warn_of_encryption_keys, warn_of_unknown_changes};
+use crate::print::restore::{
+    describe_kept, warn_if_unsealed, warn_of_encryption_keys, warn_of_unknown_changes,
+};
 use crate::progress::Progress;
+use crate::steps::local::read_master_keys;
 use crate::steps::restore::{Keys, merge};
 
 pub async fn run(
@@ -38,7 +42,11 @@ pub async fn run(
         SnapshotCommand::Status {
             file,
             skip_hash_check,
-        } => status(&file, skip_hash_check, output),
+            recovery_key,
+        } => {
+            let keys = read_master_keys(connection, recovery_key.as_deref())?;
+            status(&file, skip_hash_check, &keys, output)
+        }
         SnapshotCommand::Restore(restore) => {
             let data_dir = connection.data_dir.as_deref();
             let data_dir = data_dir.ok_or_else(|| {
@@ -82,10 +90,8 @@ async fn save(client: &Client, path: &Path, output: &Output) -> Result<(), Failu
     })
 }
 
-fn status(path: &Path, skip_hash_check: bool, output: &mut Output) -> Result<(), Failure> {
-    let status = cfgstore_backup::open(path, skip_hash_check, &Default::default())?
-        .1
-        .status()?;
+fn status(path: &Path, skip_hash_check: bool, keys: &MasterKeys, output: &mut Output) -> Result<(), Failure> {
+    let status = cfgstore_backup::open(path, skip_hash_check, keys)?.1.status()?;
     let text = format!(
         "{:x}, {}, {}, {}",
         status.hash,
@@ -118,10 +124,10 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
     let config = member_config(restore, data_dir)?;
     let progress = Progress::spinner(output, "Reading the snapshot");
     let keys = recovery_key.clone().unwrap_or_default();
-    let loaded = cfgstore_backup::open(&restore.file, restore.skip_hash_check, &keys)?
-        .1
-        .load()?;
-    drop(progress);
+    let (manifest, snapshot) = cfgstore_backup::open(&restore.file, restore.skip_hash_check, &keys)?;
+    let loaded = snapshot.load()?;
+    drop((snapshot, progress));
+    warn_if_unsealed(&manifest, &restore.file, &keys);
     let keys = Keys {
         recovery_key,
         local: Default::default(),

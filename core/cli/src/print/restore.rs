@@ -6,14 +6,49 @@
 //! recovery key is the operator's saved copy of that.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
-use cfgstore_backup::{Kept, KeptChange, Present, Unreadable};
+use cfgstore_backup::{Kept, KeptChange, Manifest, Present, Unreadable};
+use cfgstore_client::seal::master::MasterKeys;
 use cfgstore_common::join_abbreviated;
 use cfgstore_join::{HOST_USER_PREFIX, Node};
 use cfgstore_links::file;
 use cfgstore_os::Machine;
 
 use crate::output::Output;
+
+/// The warning for a file that may have been put in the place of a sealed backup.
+pub const UNSEALED_BACKUP: &str = "this backup is not sealed, so nothing proves that it is genuine; trust it only if it was taken before your store began to seal them";
+
+/// Returns whether [`UNSEALED_BACKUP`] applies. Anybody can write an unsealed file with any date, and earlier backups
+/// must stay usable, so only the operator can tell. Somebody without a master key expects no seal, and neither does
+/// somebody who names a snapshot.
+pub fn may_be_substitute(manifest: &Manifest, path: &Path, keys: &MasterKeys) -> bool {
+    let is_named_as_snapshot = path.extension().is_some_and(|extension| extension == "db");
+    !manifest.is_sealed && !keys.is_empty() && !is_named_as_snapshot
+}
+
+/// Warns if the file [may be a substitute](may_be_substitute) for a sealed backup.
+pub fn warn_if_unsealed(manifest: &Manifest, path: &Path, keys: &MasterKeys) {
+    if may_be_substitute(manifest, path, keys) {
+        crate::stderr::say(&format!("warning: {UNSEALED_BACKUP}"));
+    }
+}
+
+/// Says what the hosts must do if the cluster in the folder `staged` has got a new CA.
+pub fn warn_of_new_ca(manifest: &Manifest, staged: &Path, output: &mut Output) {
+    if let Some(saved) = &manifest.keychain
+        && let Some(saved_ca) = saved.authorities.certificates().next()
+        && let Ok(restored) = cfgstore_join::IdentityFolder::of_host(staged).keychain()
+        && restored.authorities.certificates().all(|ca| ca != saved_ca)
+    {
+        output.warn(
+            "warning: the key of the backup's CA is sealed, so the cluster gets a new CA. Every host keeps its last values \
+             until it runs `cfgctl join` with a new token, and people must log in again. To keep the CA, restore with \
+             --recovery-key FILE",
+        );
+    }
+}
 
 /// Names the secrets that a restored store cannot decrypt, and says if it goes back to a replaced master key.
 pub fn warn_of_encryption_keys(restore: &cfgstore_backup::Restore, output: &mut Output) {

@@ -8,6 +8,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
+use cfgstore_backup::{available_master_keys, read_recovery_key};
+use cfgstore_client::seal::master::MasterKeys;
 use cfgstore_client::{Address, Client, Error, ErrorCode, ErrorKind, MAY_HAVE_HAPPENED, Options, cause};
 use cfgstore_client::{host::HostPaths, trust};
 use cfgstore_join::local::{RoleChangeResponse, RoleResponse};
@@ -49,6 +51,16 @@ pub fn host_paths(connection: &Connection) -> Result<HostPaths, Failure> {
     Ok(match (&options.address, &connection.data_dir) {
         (Address::Unix(socket), None) => HostPaths::new(socket.with_file_name("")),
         _ => options.host_paths(),
+    })
+}
+
+/// Returns the keys that may open a backup: those of this host's store, and those in the file of `--recovery-key`.
+pub fn read_master_keys(connection: &Connection, recovery_key: Option<&Path>) -> Result<MasterKeys, Failure> {
+    let recovery_key = recovery_key.map(read_recovery_key).transpose()?;
+    // Reading a file needs no store, so settings that name an unusable one do not matter.
+    Ok(match host_paths(connection) {
+        Ok(paths) => available_master_keys(paths.data_dir(), recovery_key.as_ref()),
+        Err(_) => recovery_key.unwrap_or_default(),
     })
 }
 

@@ -13,9 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use cfgstore_backup::{
-    Backup, Manifest, VARIABLES_BACKUP_KIND, file_name, list_backups, open_file, write_archive,
-};
+use cfgstore_backup::{Backup, Manifest, VARIABLES_BACKUP_KIND, file_name, list_backups, open_file};
 use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX};
 use cfgstore_etcd_snapshot::EtcdSnapshot;
 use cfgstore_join::IdentityFolder;
@@ -83,6 +81,15 @@ impl BackupFiles {
             manifest.keychain = Some(keychain);
             manifest.members = members;
         }
+
+        // Another protection needs a new backup at once, so it changes the hash too.
+        let key = self.ctx.backup_key(state);
+        if key.seals_everything || manifest.keychain.is_some() {
+            let key_ids = cfgstore_backup::key_ids(&key.master);
+            let hasher = BuildHasherDefault::<DefaultHasher>::new();
+            manifest.membership_hash =
+                hasher.hash_one((manifest.membership_hash, key.seals_everything, key_ids));
+        }
         Ok(manifest)
     }
 
@@ -118,7 +125,7 @@ impl BackupFiles {
             file,
             &self.dir,
             skip_hash_check,
-            &Default::default(),
+            &self.ctx.master_keys(),
         );
         let status = opened.and_then(|(_manifest, snapshot)| Ok(snapshot.status()?));
         Ok(status.map_err(io::Error::other)?.revision)
@@ -175,7 +182,14 @@ impl BackupFiles {
         // store may take by itself meanwhile.
         let snapshot = EtcdSnapshot::new(State::clone(&state), source);
         self.free_disk_space(&dir, kind, 3 * snapshot.database_bytes() + MIN_FREE_BYTES)?;
-        write_archive(&staged_file.file, &manifest, &snapshot)?;
+        let key = self.ctx.backup_key(&state);
+        cfgstore_backup::write(
+            &staged_file.file,
+            &self.dir,
+            &self.store_id(),
+            (&manifest, &snapshot),
+            &key,
+        )?;
         staged_file.file.sync_all()?;
 
         let older = self.list_backups()?;

@@ -10,7 +10,6 @@ mod wording;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -18,7 +17,7 @@ use std::time::Duration;
 
 use cfgstore_backup::{
     ACCESS_BACKUP_KIND, Backup, StoreOverview, VARIABLES_BACKUP_KIND, WARNING_PREFIX, default_dir,
-    list_backups, read_archive,
+    list_backups, read_manifest,
 };
 use cfgstore_common::IgnorePoison;
 use cfgstore_join::{HOST_USER_PREFIX, now};
@@ -110,6 +109,8 @@ pub(crate) async fn build_overview(
     overview.cluster_id = member.cluster_id();
     overview.revision = state.revision();
     overview.environments = state.environments().map(ToString::to_string).collect();
+    let key = backups.files.ctx.backup_key(&state);
+    overview.awaits_recovery_key = !key.seals_everything && !key.master.is_empty();
 
     // Each joined machine has a user, and those that are no members are application hosts.
     let joined = state
@@ -203,10 +204,20 @@ impl Backups {
     pub async fn create_manual_backup(&self) -> Result<(PathBuf, bool), String> {
         let is_confirmed = self.is_confirmed_by_majority().await;
         let kind = if is_confirmed { MANUAL } else { UNCONFIRMED };
-        Ok((
-            self.run_blocking(|files| files.write_backup(kind)).await?,
-            is_confirmed,
-        ))
+        Ok((self.take_backup(kind).await?, is_confirmed))
+    }
+
+    /// Takes a backup, and returns its file. A store that seals its backups takes none without the key.
+    async fn take_backup(&self, kind: &'static str) -> Result<PathBuf, String> {
+        let ctx = &self.files.ctx;
+        if kind != UNCONFIRMED {
+            ctx.obtain_backup_key().await;
+        }
+        let key = ctx.backup_key(&ctx.member.state());
+        if key.seals_everything && key.master.is_empty() {
+            return Err(BackupProblem::NoMasterKey.into_text());
+        }
+        self.run_blocking(|files| files.write_backup(kind)).await
     }
 
     /// Returns whether a majority confirms within a moment that this member has the current data.
@@ -307,13 +318,13 @@ impl Backups {
         // Without a backup, the path is empty and fails to open. Like an unreadable backup, that counts as a change.
         let newest_file = newest.map(|backup| backup.file.clone()).unwrap_or_default();
         let needed_kind = self.run_blocking(move |files| {
-            let saved = File::open(newest_file).and_then(|file| read_archive(file, None));
+            let saved = read_manifest(&newest_file, &files.ctx.master_keys());
             let current = files.build_manifest(&state)?;
             // A member that has just joined has not received the data yet.
             if current.keychain.is_some() && current.members.is_empty() {
                 return Ok(None);
             }
-            Ok(match saved.ok() {
+            Ok(match saved {
                 _ if is_due => Some(SCHEDULED),
                 Some(saved) if saved.membership_hash == current.membership_hash => {
                     (saved.access_hash != current.access_hash).then_some(ACCESS_BACKUP_KIND)
@@ -330,7 +341,7 @@ impl Backups {
         // overdue.
         let is_overdue = |backup: &Backup| backup_age(backup).saturating_sub(self.interval) > MAX_RETRY_DELAY;
         if self.is_confirmed_by_majority().await {
-            self.run_blocking(|files| files.write_backup(kind)).await?;
+            self.take_backup(kind).await?;
             self.state.send_modify(|state| state.newest = Some(now()));
         } else if newest.is_some_and(is_overdue) {
             return Err(BackupProblem::Overdue.into_text());
@@ -374,8 +385,7 @@ impl Backups {
             sleep(VARIABLES_BACKUP_DELAY).await;
             // Another backup may have saved the variables in the meantime.
             if self.is_confirmed_by_majority().await && self.run_blocking(is_needed).await? {
-                self.run_blocking(|files| files.write_backup(VARIABLES_BACKUP_KIND))
-                    .await?;
+                self.take_backup(VARIABLES_BACKUP_KIND).await?;
             }
         }
         Ok(())

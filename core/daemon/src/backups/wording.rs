@@ -15,6 +15,8 @@ pub(super) enum BackupProblem<'a> {
     NotOfThisStore { dir: &'a Path },
     /// A scheduled backup is late, because no majority confirms that this member's data is current.
     Overdue,
+    /// The store seals its backups, and this member lacks the key.
+    NoMasterKey,
     /// The directory of the backups cannot be read or written.
     Disk { dir: &'a Path, error: io::Error },
 }
@@ -36,6 +38,10 @@ impl BackupProblem<'_> {
             ),
             BackupProblem::Overdue => {
                 "one is overdue, because this member lags or has no leader; start the others".to_owned()
+            }
+            BackupProblem::NoMasterKey => {
+                "none is taken, because this member lacks the master key that seals them; run `cfgctl env unlock FILE` with the \
+                 recovery key, or if that is lost, save a new one with `cfgctl env recovery-key FILE`".to_owned()
             }
             BackupProblem::Disk { dir, error } => {
                 let remedy = if error.kind() == io::ErrorKind::ReadOnlyFilesystem {

@@ -34,7 +34,7 @@ pub(super) struct AuthFlags {
     /// Cost of new password hashes, from 4 to 16; each step doubles the time of a login [default: 10]
     #[arg(long, value_name = "COST", help_heading = "Users")]
     bcrypt_cost: Option<u32>,
-    /// File with the key that protects the secrets of environments, in a cluster without join tokens
+    /// File with the key that protects backups and the secrets of environments, in a cluster without join tokens
     ///
     /// Give every member the same private file, from `openssl rand -base64 32` or `cfgctl env recovery-key`. It is also
     /// the recovery key. A single host and a cluster from `cfgctl cluster create` need no such file.

@@ -1,6 +1,5 @@
 //! Reads pages from a bbolt file.
 
-use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -20,7 +19,7 @@ const META_BYTES: usize = META_CHECKSUM + 8;
 
 /// An open file and the fields of its current meta page.
 pub(crate) struct BoltFile {
-    file: File,
+    file: Box<dyn FileExt + Send + Sync>,
     path: PathBuf,
     page_bytes: u64,
     root: u64,
@@ -69,8 +68,12 @@ impl Meta {
 
 impl BoltFile {
     /// Opens a database. `content_bytes` is the file size without the trailing checksum.
-    pub(crate) fn open(file: File, path: &Path, content_bytes: u64) -> Result<BoltFile, SnapshotError> {
-        let meta = read_meta(&file, path)?;
+    pub(crate) fn open(
+        file: Box<dyn FileExt + Send + Sync>,
+        path: &Path,
+        content_bytes: u64,
+    ) -> Result<BoltFile, SnapshotError> {
+        let meta = read_meta(&*file, path)?;
         let expected = meta.pages.saturating_mul(meta.page_bytes);
         if content_bytes < expected {
             return Err(SnapshotError::Truncated {
@@ -90,6 +93,10 @@ impl BoltFile {
 
     pub(crate) fn path(&self) -> &Path {
         &self.path
+    }
+
+    pub(crate) fn content(&self) -> &dyn FileExt {
+        &*self.file
     }
 
     /// Returns the page of the list of buckets.
@@ -152,7 +159,7 @@ impl BoltFile {
 }
 
 /// Returns the valid meta page with the higher transaction number.
-fn read_meta(file: &File, path: &Path) -> Result<Meta, SnapshotError> {
+fn read_meta(file: &dyn FileExt, path: &Path) -> Result<Meta, SnapshotError> {
     let mut fault = "it is too short";
     let mut newest: Option<Meta> = None;
     for offset in [0].into_iter().chain(PAGE_SIZES.map(|bits| 1 << bits)) {

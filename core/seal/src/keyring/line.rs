@@ -53,6 +53,11 @@ impl Keyring {
         line
     }
 
+    /// Returns the bytes of the primary key.
+    pub(crate) fn primary_secret(&self) -> &[u8] {
+        &self.keys[self.primary()].0
+    }
+
     /// Adds the keys of a newer keyring, and takes its primary key.
     pub fn followed_by(mut self, newer: Keyring) -> Keyring {
         self.keys.extend(newer.keys);

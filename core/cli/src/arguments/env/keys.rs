@@ -35,18 +35,19 @@ pub enum SecretsCommand {
         #[arg(required_unless_present = "master")]
         environment: Option<Name>,
         /// Replace the master key and the keys of all environments, and first save the new recovery key in this new
-        /// file. Repeat the command if it is interrupted
+        /// file. On a member, a backup follows. Repeat the command if it is interrupted
         #[arg(long, value_name = "FILE", conflicts_with_all = ["environment", "recovery_key_lost"])]
         master: Option<PathBuf>,
         /// Go on after a restore without the recovery key. You must then set each secret again
         #[arg(long)]
         recovery_key_lost: bool,
     },
-    /// Save the key without which no backup restores secrets on a new machine
+    /// Save the key that opens the store's backups and secrets on another machine
     ///
-    /// It covers all environments, also future ones, until `env rotate --master` replaces it.
+    /// From then on, every backup is sealed with it. It covers all environments, also future ones, until
+    /// `env rotate --master` replaces it.
     RecoveryKey {
-        /// The file to create
+        /// The file to create, or one that has the key already
         file: PathBuf,
     },
     /// Supply the recovery key after a restore without it

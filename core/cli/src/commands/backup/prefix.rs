@@ -20,7 +20,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::{protects, refuse_reserved_prefix, with_trailing_slash};
 use crate::print::difference::{JsonDifference, counts};
-use crate::print::restore::describe_kept;
+use crate::print::restore::{describe_kept, warn_if_unsealed};
 use crate::print::{secrets::mask_for_log, show::DifferenceStyle};
 use crate::steps::check::{self, WriteCheck};
 use crate::steps::proposal::report_proposed;
@@ -202,6 +202,7 @@ async fn choose_backup(
             continue;
         }
 
+        warn_if_unsealed(&manifest, &file, &keys);
         choice::warn_if_newer_backup_skipped(&backups, &file);
         // A machine that has left its cluster still has that cluster's master keys.
         let own_keys = load_local_master_keys(host_paths(connection)?.data_dir());

@@ -1,28 +1,30 @@
-//! `cfgctl backup verify`: restores a backup into a temporary directory, and tries to decrypt every encrypted value.
+//! `cfgctl backup verify`: opens a backup, loads its store as a restore does, and tries to decrypt every encrypted value.
+//! The store stays in memory, so that nothing of a sealed backup reaches a disk.
 //!
-//! There are two kinds of these. *Secrets* are variables of environments, which the store's master key or the recovery
-//! key opens. *Sealed* values were encrypted by clients, with a keyring of their own.
+//! There are two kinds of encrypted values. *Secrets* are variables of environments, which the store's master key or the
+//! recovery key opens. *Sealed* values were encrypted by clients, with a keyring of their own.
 
-use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::process::ExitCode;
 
-use cfgstore_backup::{Manifest, Restore, RevisionJump, load_local_master_keys, read_recovery_key};
+use cfgstore_backup::{OpenError, Restore, load_local_master_keys, read_recovery_key};
+use cfgstore_client::Client;
 use cfgstore_client::environment::Stored;
+use cfgstore_client::seal::master::MasterKeys;
 use cfgstore_client::seal::{Keyring, is_envelope};
-use cfgstore_join::IdentityFolder;
-use cfgstore_replica::{MemberConfig, read_restored};
+use cfgstore_join::pb;
 use cfgstore_store::KeyRange;
 use serde_json::json;
 
-use super::wording::{Verdict, VerifyWarning};
-use super::{choice::find_newest_backup, fetch_overview, host_paths, path_failure, plan::permanent_keys_in};
+use super::wording::{SEALING_BEGINS, Verdict, VerifyWarning};
+use super::{choice::find_newest_backup, fetch_overview, host_paths, plan::permanent_keys_in};
 use crate::arguments::{BackupVerify, Connection};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::signals::Signals;
+use crate::print::restore::may_be_substitute;
 use crate::steps::check;
 use crate::value::to_line;
-use crate::{clients, time};
+use crate::{clients, stderr, time};
 
 pub async fn run(
     connection: &Connection,
@@ -34,8 +36,6 @@ pub async fn run(
         Some(file) => file,
         None => find_newest_backup(&fetch_overview(connection).await?)?,
     };
-    let skip_hash_check = false;
-    let (manifest, snapshot) = cfgstore_backup::open(&path, skip_hash_check, &Default::default())?;
 
     // With a recovery key, this machine's own master keys are not used. They would hide that the recovery key is
     // outdated.
@@ -44,39 +44,46 @@ pub async fn run(
         .as_deref()
         .map(read_recovery_key)
         .transpose()?;
-    let own_keys = match recovery_key {
-        Some(_) => Default::default(),
+    let masters = match &recovery_key {
+        Some(key) => key.clone(),
         None => load_local_master_keys(host_paths(connection)?.data_dir()),
     };
-    let mut restore = Restore::new(snapshot.load()?, recovery_key, own_keys)?;
-    restore_into_temp_dir(&mut restore, &manifest)?;
+    let skip_hash_check = false;
+    let (manifest, snapshot) = match cfgstore_backup::open(&path, skip_hash_check, &masters) {
+        Err(error @ OpenError::NeedsKey { .. }) => return Ok(report_only_checksum(&path, &error, out)),
+        opened => opened?,
+    };
+    let restore = Restore::new(snapshot.load()?, recovery_key.clone(), masters.clone())?;
+    // A restored cluster must be able to sign with its CA.
+    if let Some(keychain) = manifest.usable_keychain()? {
+        keychain.sign_claim("verify")?;
+    }
+    let counts = KeyCounts::count_and_decrypt(&restore, keyring.as_deref());
+
+    let needs_key = counts.secrets > 0 || manifest.is_sealed || manifest.sealed_ca_keys.is_some();
+    let warnings = [
+        (needs_key && recovery_key.is_none(), VerifyWarning::NoRecoveryKey),
+        (counts.sealed > 0 && keyring.is_none(), VerifyWarning::NoKeyring),
+        (manifest.lacks_ca_key(), VerifyWarning::NoCaKey),
+        (
+            may_be_substitute(&manifest, &path, &masters),
+            VerifyWarning::Unsealed,
+        ),
+        (counts.keys == 0, VerifyWarning::EmptyBackup),
+    ];
+    let warnings = Vec::from_iter(
+        warnings
+            .into_iter()
+            .filter(|(applies, _)| *applies)
+            .map(|(_, warning)| warning),
+    );
+    let verdict = choose_verdict(&counts, &warnings);
     let KeyCounts {
         keys,
         secrets,
         sealed,
         undecryptable,
-    } = KeyCounts::count_and_decrypt(&restore, keyring.as_deref());
-
-    let mut warnings = Vec::new();
-    if secrets > 0 && arguments.recovery_key.is_none() {
-        warnings.push(VerifyWarning::NoRecoveryKey);
-    }
-    if sealed > 0 && keyring.is_none() {
-        warnings.push(VerifyWarning::NoKeyring);
-    }
-    if keys == 0 {
-        warnings.push(VerifyWarning::EmptyBackup);
-    }
-
-    let verdict = if keys == 0 {
-        Verdict::Empty
-    } else if !undecryptable.is_empty() {
-        Verdict::Undecryptable { keys: &undecryptable }
-    } else if !warnings.is_empty() {
-        Verdict::SecretsUnproven
-    } else {
-        Verdict::Verified
-    };
+    } = &counts;
     let is_ok = undecryptable.is_empty() && (warnings.is_empty() || !arguments.strict);
 
     let file = path.to_string_lossy();
@@ -91,7 +98,64 @@ pub async fn run(
     // An error of printing is ignored. cfgctl treats a closed pipe as success, which would hide a failed verification.
     let _ = out.print(text, json);
     check::print(&warnings);
+
+    // The verification needs no store, so it does not fail with one.
+    if let Some(key) = &recovery_key
+        && !manifest.is_sealed
+    {
+        let _ = show_key_to_store(connection, restore.loaded.source.cluster_id, key).await;
+    }
     Ok(ExitCode::from(u8::from(!is_ok)))
+}
+
+fn choose_verdict<'a>(counts: &'a KeyCounts, warnings: &[VerifyWarning]) -> Verdict<'a> {
+    let has = |warning| warnings.contains(&warning);
+    if counts.keys == 0 {
+        Verdict::Empty
+    } else if !counts.undecryptable.is_empty() {
+        Verdict::Undecryptable {
+            keys: &counts.undecryptable,
+        }
+    } else if has(VerifyWarning::NoKeyring) || (has(VerifyWarning::NoRecoveryKey) && counts.secrets > 0) {
+        Verdict::SecretsUnproven
+    } else if has(VerifyWarning::NoRecoveryKey) || has(VerifyWarning::NoCaKey) {
+        Verdict::KeyUnproven
+    } else {
+        Verdict::Verified
+    }
+}
+
+/// Reports on a sealed backup whose key is missing, and returns the code of a failure.
+fn report_only_checksum(path: &Path, error: &OpenError, out: &mut Output) -> ExitCode {
+    let file = path.to_string_lossy();
+    let verdict = Verdict::OnlyChecksum;
+    let json = json!({ "ok": false, "file": file, "warnings": [error.to_string(), verdict.to_string()] });
+    let _ = out.print(format!("{file}\n{verdict}"), json);
+    stderr::say(&error.to_string());
+    ExitCode::FAILURE
+}
+
+/// If this host's member has the store with this id, and waits for proof that its recovery key is saved, gives it that
+/// proof.
+async fn show_key_to_store(
+    connection: &Connection,
+    cluster_id: u64,
+    key: &MasterKeys,
+) -> Result<(), Failure> {
+    let overview = fetch_overview(connection).await?;
+    if !overview.awaits_recovery_key || overview.is_cut_off || overview.cluster_id != cluster_id {
+        return Ok(());
+    }
+    let autostart = false;
+    let client = Client::new(clients::client_options(connection, autostart)?)?;
+    let content = key.to_text().to_string();
+    client.unlock_secrets(&pb::MasterKeysFile { content }).await?;
+
+    // A key that has been replaced is accepted too, but proves nothing.
+    if !fetch_overview(connection).await?.awaits_recovery_key {
+        stderr::say(SEALING_BEGINS);
+    }
+    Ok(())
 }
 
 /// The numbers of a backup's keys: all of them, the secrets, and the sealed values.
@@ -132,30 +196,4 @@ impl KeyCounts {
         }
         counts
     }
-}
-
-/// Restores into a temporary directory, and replaces the loaded store with what a member would find there.
-fn restore_into_temp_dir(restore: &mut Restore, manifest: &Manifest) -> Result<(), Failure> {
-    // The master keys must not be written to the temporary directory.
-    let masters = std::mem::take(&mut restore.masters);
-    // Signals are caught and ignored, because an interruption would leave the directory behind.
-    let _signal_guard = Signals::new()?;
-    let private = PermissionsExt::from_mode(0o700);
-    let dir = tempfile::Builder::new()
-        .permissions(private)
-        .tempdir_in(cfgstore_os::scratch_dir());
-    let dir = dir.map_err(path_failure(&cfgstore_os::scratch_dir()))?;
-
-    let config = MemberConfig::new(dir.path());
-    // No client has seen this store, so there is no known revision to exceed.
-    let member = restore.write(RevisionJump::Beyond(0), &config)?;
-    // For a cluster's backup, also check that the identity of a first member can be made from its CA.
-    if let Some((keychain, (name, address))) = manifest.keychain.as_ref().zip(manifest.members.first()) {
-        IdentityFolder::of_host(dir.path()).create_founding_member(name, address.clone(), keychain)?;
-    }
-
-    let store = read_restored(&config, member).map_err(|error| Failure::new(&error.to_string()))?;
-    restore.loaded.store = store;
-    restore.masters = masters;
-    Ok(())
 }

@@ -28,8 +28,8 @@ use crate::arguments::{BackupRestore, Connection};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::print::restore::{
-    describe_kept, warn_of_encryption_keys, warn_of_lost_links, warn_of_unknown_changes,
-    warn_of_unreported_machines,
+    describe_kept, warn_if_unsealed, warn_of_encryption_keys, warn_of_lost_links, warn_of_new_ca,
+    warn_of_unknown_changes, warn_of_unreported_machines,
 };
 use crate::steps::local::{LocalServer, lock_file, lock_stopped_server, path_failure};
 use crate::steps::restore::{self, Keys};
@@ -212,6 +212,8 @@ impl Source {
         output: &mut Output,
     ) -> Result<(), Failure> {
         let restored = &staged.restored;
+        warn_if_unsealed(&self.manifest, &self.path, &self.keys.all());
+        warn_of_new_ca(&self.manifest, &staged.folder.0, output);
         warn_of_encryption_keys(restored, output);
         warn_of_unknown_changes(restored, &staged.present, output);
 

@@ -9,6 +9,7 @@ use cfgstore_common::join_abbreviated;
 use cfgstore_os::Machine;
 
 use crate::output::Output;
+use crate::print::restore::UNSEALED_BACKUP;
 
 /// What has become of the other members of a restored cluster that was working.
 #[derive(Default)]
@@ -101,9 +102,12 @@ pub fn describe_members(first: &FirstMember, others: &OtherMembers, knows_all_ho
 }
 
 /// A reason why `backup verify` proves less than it could.
+#[derive(PartialEq)]
 pub enum VerifyWarning {
     NoRecoveryKey,
     NoKeyring,
+    Unsealed,
+    NoCaKey,
     EmptyBackup,
 }
 
@@ -116,6 +120,10 @@ impl fmt::Display for VerifyWarning {
             VerifyWarning::NoKeyring => {
                 f.write_str("the sealed values were not decrypted; add --keyring FILE")
             }
+            VerifyWarning::Unsealed => f.write_str(UNSEALED_BACKUP),
+            VerifyWarning::NoCaKey => f.write_str(
+                "the key of the cluster's CA was not opened, so after a restore every host would have to join again; add the present --recovery-key FILE",
+            ),
             VerifyWarning::EmptyBackup => {
                 f.write_str("the backup has no keys; check that it is of the right store")
             }
@@ -123,17 +131,31 @@ impl fmt::Display for VerifyWarning {
     }
 }
 
+/// Says that `backup verify` has shown the recovery key to this host's store.
+pub const SEALING_BEGINS: &str =
+    "note: the recovery key is verified, so the store seals its backups from now on";
+
 /// The result of `backup verify`.
 pub enum Verdict<'a> {
+    /// The backup is sealed, and its key is missing.
+    OnlyChecksum,
     Empty,
-    Undecryptable { keys: &'a [String] },
+    Undecryptable {
+        keys: &'a [String],
+    },
     SecretsUnproven,
+    /// Only this machine has opened the backup or its CA.
+    KeyUnproven,
     Verified,
 }
 
 impl fmt::Display for Verdict<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Verdict::OnlyChecksum => f.write_str(
+                "Failed: only its checksum was checked, which matches. That shows neither that it restores, nor that nobody has altered it.",
+            ),
+            Verdict::KeyUnproven => f.write_str("The data restores, but a new machine needs the recovery key."),
             Verdict::Empty => f.write_str("It restores, but is empty."),
             Verdict::Undecryptable { keys } => {
                 write!(f, "Failed: cannot decrypt {}", join_abbreviated(keys.to_vec()))

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cfgstore_client::{Address, Client, Error, ErrorCode, ErrorKind, Member, Options, Status};
 use cfgstore_join::pb::ClusterStatus;
-use cfgstore_vocabulary::{Finding, Level, NodeState, Topic};
+use cfgstore_vocabulary::{Finding, Level, NodeState, Topic, codes};
 use tokio::task::JoinSet;
 
 use super::report::Report;
@@ -241,6 +241,12 @@ fn report_warnings(server: &str, status: &Status, known_findings: &[Finding], re
 
 /// Adds a finding of the cluster to the report, unless it is mere advice.
 fn report_finding(store: &str, mut finding: Finding, report: &mut Report) {
+    // Unsealed backups raise no alert, but must not pass doctor.
+    match finding.code.as_str() {
+        codes::UNSEALED_BACKUPS => finding.level = Level::Problem,
+        codes::NO_MASTER_KEY => finding.level = Level::Warning,
+        _ => {}
+    }
     if finding.level < Level::Warning {
         return;
     }

@@ -7,9 +7,9 @@
 use std::io::{ErrorKind, Write};
 use std::path::Path;
 
-use cfgstore_backup::read_recovery_key;
+use cfgstore_backup::{StoreOverview, read_recovery_key};
 use cfgstore_client::environment::Name;
-use cfgstore_client::{Client, cause};
+use cfgstore_client::{Address, Client, cause};
 use cfgstore_join::pb;
 use cfgstore_os::Machine;
 use cfgstore_os::StagedFile;
@@ -21,6 +21,7 @@ use super::{access, reveals};
 use crate::arguments::env::SecretsCommand;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::steps::local::LocalServer;
 
 pub async fn run(client: &Client, command: SecretsCommand, output: &mut Output) -> Result<(), Failure> {
     match command {
@@ -81,8 +82,8 @@ async fn save_recovery_key(client: &Client, file: &Path, output: &mut Output) ->
     let key = client.recovery_key(&pb::MasterKeysRequest {}).await?;
     write_key_file(file, &key.content)?;
 
-    // Sending the saved file to the store here only proves that the key was saved. Until then, the
-    // store's status warns that the recovery key is unsaved.
+    // Sending the saved file to the store here only proves that the key was saved. Until then, the store's status
+    // warns that the recovery key is unsaved, and its backups are not sealed.
     send_recovery_key(client, file).await?;
 
     let text = KeyMessage::RecoveryKeySaved { file }.to_string();
@@ -149,13 +150,36 @@ async fn rotate_master_key(client: &Client, file: &Path, output: &mut Output) ->
         }
     })?;
 
+    let backup = take_backup(client, output).await;
     let text = KeyMessage::MasterKeyRotated {
         file,
+        backup: backup.as_deref(),
         locked: &response.locked,
     }
     .to_string();
     output.print(
         text,
-        json!({ "file": file.to_string_lossy(), "locked": response.locked }),
+        json!({ "file": file.to_string_lossy(), "backup": backup, "locked": response.locked }),
     )
+}
+
+/// Lets this host's member take a backup, and returns its file. Other members take theirs by their schedule. A failure
+/// is only a warning, because the key has been replaced all the same.
+async fn take_backup(client: &Client, output: &mut Output) -> Option<String> {
+    if !matches!(client.options().address, Address::Embedded | Address::Unix(_)) {
+        return None;
+    }
+    let server = LocalServer(client.clone());
+    let overview: StoreOverview = server.call("backups", &json!({})).await.ok()?;
+    // An agent has no store.
+    if overview.cluster_id == 0 {
+        return None;
+    }
+    match server.call::<serde_json::Value>("backup", &json!({})).await {
+        Ok(saved) => saved["file"].as_str().map(str::to_owned),
+        Err(error) => {
+            output.warn(&KeyMessage::NoBackup { error: &error }.to_string());
+            None
+        }
+    }
 }

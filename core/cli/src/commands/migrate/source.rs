@@ -13,8 +13,10 @@ use crate::arguments::{Connection, Migrate};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::{is_written_only_by_server, selects};
+use crate::print::restore::warn_if_unsealed;
 use crate::progress::Progress;
 use crate::steps::check::ok_unless_outage;
+use crate::steps::local::read_master_keys;
 
 /// Number of keys per request.
 const PAGE_KEYS: u32 = 200;
@@ -53,10 +55,13 @@ impl Source {
                 key_count: now.count,
             });
         }
-        let _progress = Progress::spinner(output, "Reading the snapshot");
-        let loaded = cfgstore_backup::open(Path::new(from), false, &Default::default())?
-            .1
-            .load()?;
+        let keys = read_master_keys(connection, migrate.recovery_key.as_deref())?;
+        let progress = Progress::spinner(output, "Reading the snapshot");
+        let skip_hash_check = false;
+        let (manifest, snapshot) = cfgstore_backup::open(Path::new(from), skip_hash_check, &keys)?;
+        let loaded = snapshot.load()?;
+        drop(progress);
+        warn_if_unsealed(&manifest, Path::new(from), &keys);
         Ok(Source::File(Box::new(loaded.store.state())))
     }
 

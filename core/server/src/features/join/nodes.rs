@@ -125,6 +125,8 @@ impl Join {
             }
         }
         self.register_founder(node).await?;
+        // The master key seals the key of the CA in every backup.
+        self.ctx.obtain_backup_key().await;
 
         // Authentication needs a root user, and the local programs must keep their access to secrets under it.
         self.grant_roles(&caller, ROOT, &BTreeSet::from([ROOT.to_owned()]))

@@ -267,7 +267,7 @@ pub async fn wait_for_key_holders(ctx: &Context, check: &[u8], wanted: KeyHolder
 }
 
 /// Asks the other members for the master keys that this one lacks. Returns whether it has all of them afterwards.
-async fn fetch_missing_master_keys(ctx: &Context) -> Result<bool, Status> {
+pub async fn fetch_missing_master_keys(ctx: &Context) -> Result<bool, Status> {
     let missing_checks = || ctx.secrets.missing_checks(&ctx.member.state());
     let can_fetch = ctx.config.node.is_some();
     let mut sources = ctx.member.members();

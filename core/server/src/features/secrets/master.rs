@@ -14,7 +14,7 @@
 //! itself. The *recovery key* is the administrator's file with all master keys.
 
 use cfgstore_client::seal::MAX_KEYS;
-use cfgstore_client::seal::master::{CHECKS_KEY, MasterKeys, lines};
+use cfgstore_client::seal::master::{CHECKS_KEY, MasterKeys, SEALING_CHECK_KEY, lines};
 use cfgstore_store::State;
 use tonic::Status;
 
@@ -70,11 +70,15 @@ pub async fn rotate_master_key(ctx: &Context, state: &State, saved: MasterKeys) 
     let missing_here = saved.matching(&ctx.secrets.missing_checks(state));
     ctx.secrets.add(missing_here).await?;
 
-    // Step 1. `SAVED_CHECK_KEY` records that the administrator has saved the new key. A file without a new key either
-    // continues an interrupted rotation, or is refused by one of the last two branches.
+    // Step 1. `SAVED_CHECK_KEY` records that the administrator has saved the new key, so it can seal the backups at once.
+    // A file without a new key either continues an interrupted rotation, or is refused by one of the last two branches.
     let puts = if !new.is_empty() {
         let check = save_new_master_key(ctx, state, new).await?;
-        vec![append_line(state, CHECKS_KEY, &check), (SAVED_CHECK_KEY, check)]
+        vec![
+            append_line(state, CHECKS_KEY, &check),
+            (SAVED_CHECK_KEY, check.clone()),
+            (SEALING_CHECK_KEY, check),
+        ]
     } else if !ctx.secrets.outdated_data_keys(state).is_empty() {
         // An earlier attempt has committed the check. An empty commit makes the other members fetch the key.
         Vec::new()

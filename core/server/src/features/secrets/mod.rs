@@ -6,6 +6,7 @@
 //! An *environment*, such as `shop/prod`, is one application's set of variables. Its *data keys* encrypt its secrets,
 //! and a master key encrypts those. The store has only a *check* of each master key, by which members recognise it.
 
+mod backups;
 pub(crate) mod grants;
 mod keys;
 mod master;
@@ -18,7 +19,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cfgstore_client::environment::Name;
-use cfgstore_client::seal::master::{CHECKS_KEY, MasterKeys, lines};
+use cfgstore_client::seal::master::{CHECKS_KEY, MasterKeys, SEALING_CHECK_KEY, lines};
 use cfgstore_host::grpc::unread::bounded;
 use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_host::host::applied_rights::KeyChangeDetector;
@@ -214,7 +215,8 @@ impl SecretsService {
         self.ctx.short_work.run(list).await?
     }
 
-    /// Takes the master keys that this member lacks from a recovery key, for example after a restore.
+    /// Takes the master keys that this member lacks from a recovery key, for example after a restore. The call also
+    /// proves that the key is saved.
     pub async fn unlock(&self, request: Request<pb::MasterKeysFile>) -> Reply<pb::SecretsResponse> {
         let ctx = &self.ctx;
         let state = self.check_administrator(&request).await?;
@@ -227,14 +229,17 @@ impl SecretsService {
         ctx.secrets.add(recovered.clone()).await?;
 
         // `SAVED_CHECK_KEY` holds the check of the current master key if the administrator is known to have a complete
-        // recovery key. Update it with the evidence that this file gives.
+        // recovery key. Update it with the evidence that this file gives. Such a key also seals the backups.
         let check = current_master_key_check(&state);
         let is_given = |check: &[u8]| !given.matching(check).is_empty();
         let mut held_checks = lines(key_record_value(&state, CHECKS_KEY))
             .filter(|check| !ctx.secrets.matching_master_keys(check).is_empty());
         let has_all_held_keys = held_checks.all(is_given);
         let puts = if has_all_held_keys && is_given(check) {
-            vec![(SAVED_CHECK_KEY, check.to_vec())]
+            vec![
+                (SAVED_CHECK_KEY, check.to_vec()),
+                (SEALING_CHECK_KEY, check.to_vec()),
+            ]
         } else if !has_all_held_keys && !recovered.is_empty() {
             // The file has brought back a lost key, but lacks a newer one. No file has all keys now, so clear the
             // record, which makes the status ask for a new recovery key.

@@ -9,6 +9,10 @@ use super::keys::KeyHolders;
 
 const USE_KEY_FILE_HINT: &str =
     "start every member with the same --master-key-file; see docs/troubleshooting/secrets.md";
+pub const UNSEALED_BACKUPS: &str = "backups are not sealed until the recovery key is saved";
+pub const EARLIER_KEY_SEALS_BACKUPS: &str = "the present master key seals no backup until it is saved";
+pub const SAVE_RECOVERY_KEY: &str =
+    "run `cfgctl env recovery-key FILE`, with a new file or the one that you have";
 
 /// Why an encryption key is not created, replaced, handed out or accepted.
 pub enum KeyError<'a> {

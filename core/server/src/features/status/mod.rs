@@ -212,6 +212,7 @@ impl StatusService {
         if let Some(warning) = ctx.secrets.unsaved_recovery_key_warning(&state) {
             findings.push(probe::finding_with_remedy(warning, ""));
         }
+        findings.extend(ctx.unsealed_backups_finding(&state));
         if let Some(message) = ctx.secrets.unfinished_rotation_warning(&state) {
             findings.push(Topic::Secrets.warning("unfinished_rotation", message, "see docs/env/secrets.md"));
         }
