@@ -20,7 +20,7 @@ def join(member, host, kind, options=""):
 
 
 def has_users(member):
-    return {user["name"] for user in json.loads(member.run("cfgctl user list --json"))["users"]}
+    return set(json.loads(member.run("cfgctl user list --json"))["users"])
 
 
 def test_no_request_fails_in_a_working_cluster_or_after_the_loss_of_all_members(world):

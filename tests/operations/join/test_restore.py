@@ -23,7 +23,7 @@ def restore(host, file, *options):
 
 
 def users(host):
-    return {user["name"] for user in json.loads(host.ctl("user", "list", "--json"))["users"]}
+    return set(json.loads(host.ctl("user", "list", "--json"))["users"])
 
 
 def add_users(host, *names):
