@@ -22,7 +22,7 @@ def create(workspace, root):
     server.ctl("env", "unset", ENV, "OLD")
     server.restart()
 
-    lost = "identity", "wal", "snapshot", "checkpoint", "progress", "backups"
+    lost = "identity", "wal", "snapshot", "checkpoint", "progress", "../store-backups"
     run("rm", "-rf", *lost, cwd=switch_off(server).dir)
     server.start()
     server.ctl("backup", "restore", backup, "--yes")
@@ -34,7 +34,7 @@ def create(workspace, root):
 
     switch_off(server)
     (workspace.directory / "links").unlink()
-    run("rm", "-rf", "set-aside", "backups", "hosts", FILE.removesuffix("@before-restore"), cwd=server.dir)
+    run("rm", "-rf", "set-aside", "hosts", FILE.removesuffix("@before-restore"), cwd=server.dir)
     return original
 
 

@@ -29,15 +29,16 @@ def until_followed(store, host):
     eventually(lambda: stores() == {cluster_id}, "the copies of the restored store")
 
 
-def lose_and_restore(member, backup, *options):
+def lose_and_restore(member, backup):
     """Deletes all that a cluster's only member has, and restores a backup there with the newest recovery key."""
     key = member.dir.with_name(f"{member.name}.key")
     if not key.exists():
         member.ctl("env", "recovery-key", key)
     member.stop()
     shutil.rmtree(member.dir)
+    shutil.rmtree(f"{member.dir}-backups", ignore_errors=True)
     names = f"--name={member.name}", *placement(member)
-    member.start().ctl("backup", "restore", backup, "--recovery-key", key, *names, *options)
+    member.start().ctl("backup", "restore", backup, "--recovery-key", key, *names)
 
 
 def bring_back(host, writer):

@@ -5,10 +5,10 @@ import shutil
 
 import pytest
 from harness import eventually, run
-from operations.join.joining import add_host, create, placement, shifted_clock, token
+from operations.join.joining import add_host, create, shifted_clock, token
 
 from features.environments.keys import PASSWORD, PROD, STAGING, declare, refusal, reveal, switch_off
-from features.environments.saved import BEFORE_RESTORE, bring_back, change, displaced, until_followed
+from features.environments.saved import BEFORE_RESTORE, bring_back, change, displaced, lose_and_restore, until_followed
 from features.environments.status import until_current
 from features.environments.unix_users import BLOG, SHOP, Users
 
@@ -115,12 +115,7 @@ def test_a_host_that_was_down_keeps_only_values_that_are_newer_than_the_backup(w
     site.change("DB_PASSWORD=newest")
     switch_off(site.host)
 
-    key = world.dir / "recovery.key"
-    site.store.ctl("env", "recovery-key", key)
-    site.store.stop()
-    shutil.rmtree(site.store.dir)
-    names = f"--name={site.store.name}", *placement(site.store)
-    site.store.start().ctl("backup", "restore", backup, "--recovery-key", key, *names)
+    lose_and_restore(site.store, backup)
     for host in site.host, behind:
         until_followed(site.store, host.start())
     assert site.kept()["DB_PASSWORD"] == "newest" and not displaced(behind)

@@ -4,13 +4,12 @@ import json
 import shutil
 
 import pytest
-from features.environments.saved import BEFORE_RESTORE
+from features.environments.saved import BEFORE_RESTORE, lose_and_restore
 from features.environments.status import holders, until_held
 from harness import eventually
-from operations.join.joining import placement
 
 from operations.containers.containers import WWW_DATA, folder
-from operations.containers.test_copies import password, wipe, with_copy
+from operations.containers.test_copies import password, with_copy
 from operations.containers.test_entrypoint import IDLE, TOKEN, job, shop, start
 
 pytestmark = pytest.mark.root
@@ -19,8 +18,7 @@ FILES = "*/private-copies/mirror/*"
 
 @pytest.mark.parametrize(("user", "is_running"), [(0, True), (1234, False)])
 def test_a_container_that_joined_after_the_backup_keeps_the_rotated_password(world, user, is_running):
-    member, volume, key = shop(world), folder(world), world.dir / "recovery.key"
-    member.ctl("env", "recovery-key", key)
+    member, volume = shop(world), folder(world)
     backup = shutil.copy(member.ctl("backup", "create").strip(), world.dir)
     member.ctl("env", "set", "shop/prod", "DB_PASSWORD=rotated")
     options = {"env": member.settings, "volume": volume, "user": user}
@@ -29,7 +27,7 @@ def test_a_container_that_joined_after_the_backup_keeps_the_rotated_password(wor
     if not is_running:
         container.stop()
 
-    wipe(member).ctl("backup", "restore", backup, "--recovery-key", key, f"--name={member.name}", *placement(member))
+    lose_and_restore(member, backup)
     if not is_running:
         container = start(world, *IDLE, **options)
     assert "`cfgctl env export shop/prod --before-restore" in until_held(member)
@@ -50,8 +48,7 @@ def test_a_container_that_joined_after_the_backup_keeps_the_rotated_password(wor
 
 @pytest.mark.parametrize("history", ["none", "an older volume", "an earlier restore"])
 def test_a_container_on_the_exported_copy_keeps_its_values(world, history):
-    member, volume, key = shop(world), folder(world), world.dir / "recovery.key"
-    member.ctl("env", "recovery-key", key)
+    member, volume = shop(world), folder(world)
     backup = shutil.copy(member.ctl("backup", "create").strip(), world.dir)
     if history == "an older volume":
         job(world, "true", env=member.settings, volume=volume)
@@ -63,7 +60,7 @@ def test_a_container_on_the_exported_copy_keeps_its_values(world, history):
     container = start(world, *IDLE, env=env, volume=volume).until("starting with the exported copy")
     assert password(container) == "rotated"
 
-    wipe(member).ctl("backup", "restore", backup, "--recovery-key", key, f"--name={member.name}", *placement(member))
+    lose_and_restore(member, backup)
     assert password(container.until("no longer used")) == "rotated"
     assert "for DB_PASSWORD;" in until_held(member)
     assert "rotated" in container.exec("cfgctl", *BEFORE_RESTORE)

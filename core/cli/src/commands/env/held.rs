@@ -69,15 +69,20 @@ fn read_published(client: &Client, environment: &Name, bound: MinRevision) -> Op
     with_host_copy(client.options().clone(), read)?
 }
 
-/// Fails if any host holds on to variables of an environment. A caller who may not ask for the status passes.
-pub async fn check_nothing_is_held(client: &Client, environment: &Name) -> Result<(), Error> {
+/// Returns whether any host holds on to variables of an environment. It is `false` for a caller who may not ask.
+pub async fn is_held_anywhere(client: &Client, environment: &Name) -> bool {
     let request = EnvironmentStatusRequest {
         environment: environment.to_string(),
         ..Default::default()
     };
     let status = environment_status(client, &request).await.unwrap_or_default();
     let mut findings = status.hosts.iter().flat_map(|host| &host.findings);
-    if findings.all(|finding| finding.cause != DISPLACED) {
+    findings.any(|finding| finding.cause == DISPLACED)
+}
+
+/// Fails if an exported copy would have older values than some host.
+pub async fn check_nothing_is_held(client: &Client, environment: &Name) -> Result<(), Error> {
+    if !is_held_anywhere(client, environment).await {
         return Ok(());
     }
     let message = cause!(

@@ -386,9 +386,13 @@ async fn unset_variables(
 ) -> Result<(), Failure> {
     // Check that the names exist, unless this user may write the variables without reading them.
     if let Some(stored) = ok_unless_outage(client.variables(environment, 0).await)? {
-        names
+        let checked = names
             .iter()
-            .try_for_each(|name| check_variable_exists(name, environment, &stored))?;
+            .try_for_each(|name| check_variable_exists(name, environment, &stored));
+        // After a restore, a host may have a variable that the store lacks.
+        if checked.is_err() && !held::is_held_anywhere(client, environment).await {
+            checked?;
+        }
     }
 
     let variables = names
