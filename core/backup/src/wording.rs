@@ -1,6 +1,6 @@
 //! The messages of a refused restore.
 
-use cfgstore_client::Error;
+use cfgstore_client::{Error, cause};
 use cfgstore_join::Address;
 
 use crate::Manifest;
@@ -26,37 +26,45 @@ impl From<RestoreError<'_>> for Error {
     fn from(error: RestoreError<'_>) -> Error {
         match error {
             RestoreError::ManualCluster => {
-                let text = "this cluster was set up with flags; stop all members, move their data directories away, run \
-                    `cfgctl snapshot restore` for each, and start them; see docs/other/snapshots.md#restore-a-manual-cluster";
-                invalid_argument(text)
+                let message = cause!("this cluster was set up with flags").hint(
+                    "stop all members, move their data directories away, run `cfgctl snapshot restore` for \
+                     each, and start them; see docs/other/snapshots.md#restore-a-manual-cluster",
+                );
+                invalid_argument(message)
             }
             RestoreError::AddressForSingleHost => {
-                let text = "a single host's backup takes no address; run `cfgctl cluster create` afterwards";
-                invalid_argument(text)
+                let message = cause!("a single host's backup takes no address")
+                    .hint("run `cfgctl cluster create` afterwards");
+                invalid_argument(message)
             }
             RestoreError::WouldLeaveCluster => {
-                let text = "this backup of a single host would take this host out of its cluster; restore one \
-                    of the cluster";
-                invalid_argument(text)
+                let message = cause!("this backup of a single host would take this host out of its cluster")
+                    .hint("restore one of the cluster");
+                invalid_argument(message)
             }
             RestoreError::UnknownAddress { backup } => {
                 let known =
                     Vec::from_iter(backup.members.iter().map(|(_, address)| &*address.host)).join(", ");
-                invalid_argument(format!(
-                    "hosts look for the cluster at {known}; give this machine one of these addresses, or \
-                     behind NAT pass it as --address. Any other --address needs --name, and hosts will \
-                     not find it until they run `cfgctl join` again"
+                invalid_argument(cause!("hosts look for the cluster at {known}").hint(
+                    "give this machine one of these addresses, or behind NAT pass it as --address. Any \
+                     other --address needs --name, and hosts will not find it until they run `cfgctl join` \
+                     again",
                 ))
             }
-            RestoreError::WouldSplitCluster { working_members } => invalid_argument(format!(
-                "the cluster still has a majority at {}, so a restore would split it. To repair a \
-                 member's data, follow \
-                 docs/troubleshooting/recovery.md#the-write-ahead-log-is-damaged. To replace its \
-                 machine, use `cfgctl cluster remove` and `cfgctl join`. To return to the backup, \
-                 restore it on a working member of 0.7.0 or later, with that member's name and address, or \
-                 stop the other members first. For a drill, use `cfgctl backup verify`",
-                Vec::from_iter(working_members.iter().map(Address::endpoint)).join(", ")
-            )),
+            RestoreError::WouldSplitCluster { working_members } => invalid_argument(
+                cause!(
+                    "the cluster still has a majority at {}, so a restore would split it",
+                    Vec::from_iter(working_members.iter().map(Address::endpoint)).join(", ")
+                )
+                .hint_after(
+                    ". ",
+                    "To repair a member's data, follow \
+                     docs/troubleshooting/recovery.md#the-write-ahead-log-is-damaged. To replace its \
+                     machine, use `cfgctl cluster remove` and `cfgctl join`. To return to the backup, \
+                     restore it on a working member of 0.7.0 or later, with that member's name and address, \
+                     or stop the other members first. For a drill, use `cfgctl backup verify`",
+                ),
+            ),
         }
     }
 }

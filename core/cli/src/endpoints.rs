@@ -1,6 +1,6 @@
 //! Helpers for commands that contact each endpoint separately.
 
-use cfgstore_client::{Address, Client};
+use cfgstore_client::{Address, Client, cause};
 
 use crate::arguments::Connection;
 use crate::clients::connect_without_starting;
@@ -32,8 +32,8 @@ pub async fn all(connection: &Connection, cluster: bool) -> Result<Vec<Endpoint>
             return one(connection, url);
         };
         if !folder.has_node() {
-            let message = "the members require a certificate; use sudo, or `cfgctl login`";
-            return Err(Failure::invalid(message.to_owned()));
+            let message = cause!("the members require a certificate").hint("use sudo, or `cfgctl login`");
+            return Err(Failure::invalid(message));
         }
         let mut options = client.options().clone();
         (options.address, options.tls) = (Address::parse(url)?, folder.tls());

@@ -106,11 +106,11 @@ impl Failure {
     }
 
     /// A signal has ended a wait. The exit code is the one that a shell gives to a killed command.
-    pub fn interrupted(signal: libc::c_int, message: &str) -> Failure {
+    pub fn interrupted(signal: libc::c_int, message: impl Into<Message>) -> Failure {
         Failure {
             code: u8::try_from(128 + signal).unwrap_or(OTHER),
             kind: ErrorKind::Canceled.name(),
-            ..Failure::new(message)
+            ..Failure::internal(message.into())
         }
     }
 
@@ -170,12 +170,16 @@ impl Failure {
             _ => {
                 let Message { cause, hint, .. } = self.error.for_people();
                 eprintln!("cfgctl: {}", printable_lines(&cause));
-                Some(&*hint)
-                    .filter(|step| !step.is_empty())
-                    .filter(|step| !self.hint.as_ref().is_some_and(|hint| hint.starts_with(step)))
-                    .into_iter()
-                    .chain(self.hint.as_deref())
-                    .for_each(stderr::hint);
+                // Our own hint for a timeout says more than the client's general advice, unless that is about a write.
+                let is_outdone = self.kind() == ErrorKind::Timeout
+                    && !self.error.maybe_committed
+                    && self.error.has_advice();
+                if !hint.is_empty() && !is_outdone {
+                    stderr::hint(&hint);
+                }
+                if let Some(hint) = &self.hint {
+                    stderr::hint(hint);
+                }
             }
         }
         ExitCode::from(self.code)
@@ -227,14 +231,7 @@ impl From<KeyringError> for Failure {
         } else {
             ErrorKind::InvalidArgument
         };
-        let location = match &error {
-            KeyringError::BadSource { .. } => "",
-            KeyringError::Unreadable { location, .. }
-            | KeyringError::Exposed { location, .. }
-            | KeyringError::CommandTimeout { location, .. }
-            | KeyringError::Invalid { location, .. } => location,
-        };
-        Error::new(kind, Message::naming(location, &error.to_string())).into()
+        Error::new(kind, Message::ending_in(&error, &error.hint())).into()
     }
 }
 
@@ -250,16 +247,11 @@ impl From<cfgstore_promotion::Error> for Failure {
 impl From<SnapshotError> for Failure {
     fn from(error: SnapshotError) -> Failure {
         use SnapshotError as E;
-        let (kind, path) = match &error {
-            E::Io { path, .. } | E::Foreign { path, .. } | E::HashMissing { path } => {
-                (ErrorKind::InvalidArgument, path)
-            }
-            E::Truncated { path, .. } | E::HashMismatch { path } | E::Damaged { path, .. } => {
-                (ErrorKind::Corrupt, path)
-            }
-            _ => return Error::new(ErrorKind::Corrupt, cause!("{error}")).into(),
+        let kind = match &error {
+            E::Io { .. } | E::Foreign { .. } | E::HashMissing { .. } => ErrorKind::InvalidArgument,
+            _ => ErrorKind::Corrupt,
         };
-        Error::new(kind, Message::naming(&path.to_string_lossy(), &error.to_string())).into()
+        Error::new(kind, Message::ending_in(&error, error.hint())).into()
     }
 }
 

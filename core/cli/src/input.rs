@@ -176,11 +176,9 @@ impl Input {
         match self.format.or(looks_like_json.then_some(Format::Json)) {
             Some(Format::Json) => {
                 let error = Format::Json.parse(&self.bytes).err()?;
-                Some(InputWarning::InvalidJson(describe_parse_error(
-                    &error,
-                    &self.bytes,
-                    self.is_secret,
-                )))
+                Some(InputWarning::InvalidJson(
+                    describe_parse_error(&error, &self.bytes, self.is_secret).to_string(),
+                ))
             }
             Some(format) => Some(InputWarning::UnconvertedDocument(format)),
             // A literal, a binary file and plain UTF-8 with LF are all stored as the user expects.
@@ -194,7 +192,7 @@ impl Input {
         match (&self.origin, std::str::from_utf8(&self.bytes)) {
             (None, Ok(literal)) => Ok(literal.to_owned()),
             _ => Ok(text::decode(&self.bytes)
-                .map_err(|error| self.invalid(&error.to_string()))?
+                .map_err(|error| self.invalid(Message::ending_in(&error, error.cause.hint())))?
                 .into_owned()),
         }
     }
@@ -203,7 +201,7 @@ impl Input {
     pub fn document(&self, format: Format) -> Result<Value, Failure> {
         format
             .parse(&self.bytes)
-            .map_err(|error| self.invalid(&describe_parse_error(&error, &self.bytes, self.is_secret)))
+            .map_err(|error| self.invalid(describe_parse_error(&error, &self.bytes, self.is_secret)))
     }
 
     /// Parses a document in the format of its file's name, or else in JSON, and returns it as JSON.
@@ -212,9 +210,12 @@ impl Input {
     }
 
     /// Returns a failure that names the file.
-    pub fn invalid(&self, why: &str) -> Failure {
-        let origin_only = self.prefix_with_origin("");
-        Failure::invalid(Message::naming(&origin_only, &self.prefix_with_origin(why)))
+    pub fn invalid(&self, why: impl Into<Message>) -> Failure {
+        let why = why.into();
+        Failure::invalid(Message::ending_in(
+            &self.prefix_with_origin(&why.to_string()),
+            &why.hint,
+        ))
     }
 
     /// Puts the name of the file before a message.
@@ -224,11 +225,12 @@ impl Input {
 }
 
 /// Words a syntax error in a file. For a secret, it gives only the position.
-pub fn describe_parse_error(error: &ParseError, file: &[u8], is_secret: bool) -> String {
-    if is_secret {
-        error.describe_secret(file)
+pub fn describe_parse_error(error: &ParseError, file: &[u8], is_secret: bool) -> Message {
+    // An error without a line quotes nothing, so it is described alike in a secret.
+    if is_secret && error.line > 0 {
+        Message::ending_in(&error.describe_secret(file), ParseError::SECRET_HINT)
     } else {
-        error.describe(file)
+        Message::ending_in(&error.describe(file), error.hint())
     }
 }
 
@@ -245,9 +247,9 @@ pub fn read_file(path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     from.take(max_bytes as u64 + 1).read_to_end(&mut bytes)?;
     if bytes.len() > max_bytes {
-        return Err(io::Error::other(format!(
-            "it has more than {max_bytes} bytes, the limit; split it"
-        )));
+        return Err(io::Error::other(
+            cause!("it has more than {max_bytes} bytes, the limit").hint("split it"),
+        ));
     }
     Ok(bytes)
 }

@@ -3,7 +3,7 @@
 pub use cfgstore_client::paths::prefix::{
     Subtree, is_open_ended, is_promotion_list, selects, with_trailing_slash,
 };
-use cfgstore_client::{ProtectionRule, RESERVED_PREFIX};
+use cfgstore_client::{ProtectionRule, RESERVED_PREFIX, cause};
 use cfgstore_common::namespace::{Namespace, Writers};
 
 use crate::failure::Failure;
@@ -31,10 +31,10 @@ pub fn refuse_reserved_prefix(operation: &str, prefix: &str) -> Result<(), Failu
         return Ok(());
     }
     let reserved = String::from_utf8_lossy(RESERVED_PREFIX);
-    Err(Failure::invalid(format!(
-        "{operation} with the prefix {prefix:?} would include cfgstore's own keys under {reserved}; use a longer \
-         prefix"
-    )))
+    Err(Failure::invalid(
+        cause!("{operation} with the prefix {prefix:?} would include cfgstore's own keys under {reserved}")
+            .hint("use a longer prefix"),
+    ))
 }
 
 /// Returns whether only the server may write a key. A copy must skip such keys, or it would fail at the first of them.

@@ -3,6 +3,8 @@
 use std::fmt;
 
 use cfgstore_proto::ErrorCode;
+use tonic::metadata::MetadataValue;
+use tonic::{Code, Status};
 
 use crate::kinds::kinds;
 use crate::lock_holder::LockHolder;
@@ -118,6 +120,20 @@ pub struct Parts {
     /// The beginning of the message, if that names a call and a server's address.
     call: String,
     for_people: Message,
+    /// The end of the hint, if that is the client's general advice for such a failure.
+    advice: &'static str,
+}
+
+/// The gRPC metadata with the [`advice_topic`] of an error that a server passes on.
+pub(crate) const ADVICE_METADATA: &str = "cfgstore-advice";
+
+/// Names the general advice that a client gives for a failure.
+pub(crate) fn advice_topic(kind: ErrorKind, maybe_committed: bool) -> &'static str {
+    if maybe_committed {
+        "MaybeCommitted"
+    } else {
+        kind.name()
+    }
 }
 
 /// Result of a call.
@@ -169,7 +185,11 @@ impl Error {
 
     pub(crate) fn with_texts(mut self, call: String, exact: String, for_people: Message) -> Error {
         self.message = format!("{call}{exact}");
-        self.parts = Some(Box::new(Parts { call, for_people }));
+        self.parts = Some(Box::new(Parts {
+            call,
+            for_people,
+            advice: "",
+        }));
         self
     }
 
@@ -177,7 +197,48 @@ impl Error {
     pub fn explained(self, context: &str) -> Error {
         let exact = format!("{context}: {self}");
         let for_people = Message::new(context).because(self.for_people());
+        let advice = self.advice();
         self.with_texts(String::new(), exact, for_people)
+            .ending_in_advice(advice)
+    }
+
+    /// Records that the hint ends with the client's general advice.
+    pub(crate) fn ending_in_advice(mut self, advice: &'static str) -> Error {
+        if let Some(parts) = &mut self.parts {
+            parts.advice = advice;
+        }
+        self
+    }
+
+    fn advice(&self) -> &'static str {
+        self.parts.as_ref().map_or("", |parts| parts.advice)
+    }
+
+    /// Returns whether the hint ends with the client's general advice, such as that for a write with an unknown outcome.
+    pub fn has_advice(&self) -> bool {
+        !self.advice().is_empty()
+    }
+
+    /// Like [`Error::without_call`], with `advice` in the place of the client's general advice.
+    pub fn with_other_advice(&self, advice: &str) -> Message {
+        let mut message = self.without_call();
+        if self.has_advice()
+            && let Some(rest) = message.hint.strip_suffix(self.advice())
+        {
+            message.hint = format!("{rest}{advice}");
+        }
+        message
+    }
+
+    /// Returns the status with which a server passes on an error of its own client. The metadata names the topic of any
+    /// general advice, so that the next client does not repeat it.
+    pub fn to_status(&self, code: Code) -> Status {
+        let mut status = self.exact().into_status(code);
+        if self.has_advice() {
+            let topic = MetadataValue::from_static(advice_topic(self.kind, self.maybe_committed));
+            status.metadata_mut().insert(ADVICE_METADATA, topic);
+        }
+        status
     }
 
     /// Appends a hint to the message.
@@ -284,7 +345,7 @@ impl From<cfgstore_environment::Error> for Error {
             Problem::NoKey | Problem::Undecryptable => ErrorKind::Sealed,
             _ => ErrorKind::InvalidArgument,
         };
-        Error::new(kind, Message::ending_in(&error.to_string(), error.problem.hint()))
+        Error::new(kind, Message::ending_in(&error, error.problem.hint()))
     }
 }
 
@@ -296,25 +357,28 @@ impl From<cfgstore_os::data_dir::Error> for Error {
 
 impl From<cfgstore_seal::SealError> for Error {
     fn from(error: cfgstore_seal::SealError) -> Error {
-        Error::new(ErrorKind::Sealed, error.to_string())
+        Error::new(ErrorKind::Sealed, Message::ending_in(&error, &error.hint()))
     }
 }
 
 impl From<cfgstore_paths::LayersError> for Error {
     fn from(error: cfgstore_paths::LayersError) -> Error {
-        Error::invalid(error.to_string())
+        Error::invalid(Message::ending_in(&error, &error.hint()))
     }
 }
 
 impl From<cfgstore_paths::prefix::PrefixError> for Error {
     fn from(error: cfgstore_paths::prefix::PrefixError) -> Error {
-        Error::invalid(error.to_string())
+        Error::invalid(Message::ending_in(&error, error.hint()))
     }
 }
 
 impl From<cfgstore_paths::tree::TooManyParts> for Error {
     fn from(error: cfgstore_paths::tree::TooManyParts) -> Error {
-        Error::new(ErrorKind::TooLarge, error.to_string())
+        Error::new(
+            ErrorKind::TooLarge,
+            Message::ending_in(&error, cfgstore_paths::tree::TooManyParts::HINT),
+        )
     }
 }
 
@@ -352,6 +416,22 @@ mod tests {
         for (index, kind) in ErrorKind::ALL.iter().enumerate() {
             assert_eq!(*kind as usize, index + 1);
             assert_eq!(kind.name(), format!("{kind:?}"));
+        }
+    }
+
+    #[test]
+    fn only_the_general_advice_is_replaced_and_announced() {
+        let message = cause!("it failed").hint("check x").hint("read first");
+        let plain = Error::new(ErrorKind::Timeout, message).with_unknown_effect();
+        let advised = plain.clone().ending_in_advice("read first").explained("put");
+        for (error, hint, topic) in [
+            (plain, "check x; read first", None),
+            (advised, "check x; repeat", Some("MaybeCommitted")),
+        ] {
+            assert_eq!(error.with_other_advice("repeat").hint, hint);
+            let status = error.to_status(Code::Unavailable);
+            let sent = status.metadata().get(ADVICE_METADATA);
+            assert_eq!(sent.map(|topic| topic.to_str().unwrap()), topic);
         }
     }
 

@@ -126,7 +126,6 @@ pub use settings::selection::Selection;
 pub use settings::{cfgctl_variables, container, host, join_token, token, trust};
 pub use shell::shell_word;
 pub use sys::{ForkLocal, Timer, start_in_background};
-pub use transport::call::MAY_HAVE_HAPPENED;
 pub use transport::pin::{ANCESTORS_HEADER, ClusterPin, LEADER_HEADER};
 pub use transport::upstream;
 pub use violations::Violations;

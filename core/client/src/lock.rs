@@ -136,7 +136,9 @@ impl Client {
         options: &LockOptions,
     ) -> Result<std::result::Result<Lock, LockRefusal>> {
         if name.is_empty() {
-            return Err(Error::invalid("the lock has no name; name at least one byte"));
+            return Err(Error::invalid(
+                cause!("the lock has no name").hint("name at least one byte"),
+            ));
         }
         // An agent would release the lock when this process exits, which `Lock::leave` must prevent.
         let label = printable(&name);
@@ -451,7 +453,7 @@ pub(crate) fn inherited(name: &str) -> Error {
 }
 
 pub(crate) fn no_response(name: &str) -> Error {
-    let message = format!("lock {name}: the server did not respond in time; try again");
+    let message = cause!("lock {name}: the server did not respond in time").hint("try again");
     Error::new(ErrorKind::Unavailable, message)
 }
 
@@ -484,9 +486,10 @@ fn check_outside_recipes(lock: &[u8]) -> Result<()> {
             .iter()
             .find(|kind| segment == Some(kind.as_bytes()))
         {
-            return Err(Error::invalid(format!(
-                "the lock's name or its prefix contains \"##{kind}\", which is reserved; choose another name"
-            )));
+            return Err(Error::invalid(
+                cause!("the lock's name or its prefix contains \"##{kind}\", which is reserved")
+                    .hint("choose another name"),
+            ));
         }
     }
     Ok(())

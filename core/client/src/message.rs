@@ -2,11 +2,9 @@
 //! again", the hint is "put it again".
 //!
 //! `cfgctl` shows the hint on its own, and other callers get one sentence. A server sends the whole sentence, and
-//! repeats the hint in the metadata. For a plain string, the hint is guessed.
+//! repeats the hint in the metadata.
 
-mod guess;
-
-use std::fmt;
+use std::{fmt, io};
 
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
@@ -17,8 +15,7 @@ pub(crate) const HINT_METADATA: &str = "cfgstore-hint-bin";
 /// A longer hint is sent as a part of the cause, because some clients accept only 8 KiB of metadata.
 const MAX_HINT_BYTES: usize = 1_024;
 
-/// Formats a [`Message`] that is never searched for a hint. Use it for every text with a key, a file's name, a
-/// comment or anything else that a user has written.
+/// Formats the cause of a [`Message`].
 #[macro_export]
 macro_rules! cause {
     ($($format:tt)*) => { $crate::Message::new(format!($($format)*)) };
@@ -44,9 +41,10 @@ impl Message {
         }
     }
 
-    /// Splits `text` into its cause and the known `hint`. If the text does not end with punctuation and that hint, all
-    /// of it is the cause.
-    pub fn ending_in(text: &str, hint: &str) -> Message {
+    /// Splits `text`, such as another crate's error, into its cause and the `hint` that it states. If the text does not
+    /// end with punctuation and that hint, all of it is the cause.
+    pub fn ending_in(text: &(impl fmt::Display + ?Sized), hint: &str) -> Message {
+        let text = text.to_string();
         if !hint.is_empty()
             && let Some(before_hint) = text.strip_suffix(hint)
         {
@@ -57,14 +55,6 @@ impl Message {
             }
         }
         Message::new(text)
-    }
-
-    /// Converts another crate's error, which quotes a `name` that a user has chosen. The hint is guessed only in the
-    /// text after that name, so that no part of the name is taken for one. For example, a file named `a; use b` must
-    /// not give the hint "use b".
-    pub fn naming(name: &str, text: &str) -> Message {
-        let (start, rest) = text.split_at(text.find(name).map_or(0, |at| at + name.len()));
-        Message::new(start).followed_by("", rest.into())
     }
 
     /// Appends a hint after a semicolon, unless it is empty.
@@ -119,7 +109,7 @@ impl Message {
         status
     }
 
-    /// Reverses [`Message::into_status`]. If the server has not stated a hint, it is guessed.
+    /// Reverses [`Message::into_status`]. If the server has not stated a hint, all of its text is the cause.
     pub fn of_status(status: &Status) -> Message {
         match status
             .metadata()
@@ -127,20 +117,23 @@ impl Message {
             .map(|hint| hint.to_bytes())
         {
             Some(Ok(hint)) => Message::ending_in(status.message(), &String::from_utf8_lossy(&hint)),
-            _ => status.message().into(),
+            _ => Message::new(status.message()),
+        }
+    }
+
+    /// Returns the text of an I/O error. It has a hint if the error was made from a message.
+    pub fn of_io(error: &io::Error) -> Message {
+        match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+            Some(message) => Message::clone(message),
+            None => Message::new(error.to_string()),
         }
     }
 }
 
-/// Guesses the hint of a plain string. For a text that includes a user's input, use [`cause!`], which guesses nothing.
+/// A plain string is a cause without a hint.
 impl<T: Into<String>> From<T> for Message {
     fn from(text: T) -> Message {
-        let text = text.into();
-        let (_, guessed_hint) = guess::split_off_hint(&text);
-        match guessed_hint {
-            Some(hint) => Message::ending_in(&text, hint),
-            None => Message::new(text),
-        }
+        Message::new(text)
     }
 }
 
@@ -149,6 +142,8 @@ impl fmt::Display for Message {
         write!(f, "{}{}{}", self.cause, self.separator, self.hint)
     }
 }
+
+impl std::error::Error for Message {}
 
 #[cfg(test)]
 mod tests {
@@ -175,8 +170,16 @@ mod tests {
     }
 
     #[test]
-    fn a_hint_that_the_server_has_not_stated_is_guessed() {
-        let message = Message::of_status(&Status::not_found("it is gone: put it again"));
-        assert_eq!(message, cause!("it is gone").hint_after(": ", "put it again"));
+    fn a_text_without_a_stated_hint_is_all_cause() {
+        let text = "it is gone; put it again";
+        assert_eq!(Message::from(text), Message::new(text));
+        assert_eq!(Message::of_status(&Status::not_found(text)), Message::new(text));
+        assert_eq!(Message::of_io(&io::Error::other(text)), Message::new(text));
+    }
+
+    #[test]
+    fn an_io_error_keeps_the_hint() {
+        let message = cause!("it exists").hint("add --force");
+        assert_eq!(Message::of_io(&io::Error::other(message.clone())), message);
     }
 }

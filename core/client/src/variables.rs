@@ -194,10 +194,11 @@ impl Variables {
         if self.size_bytes > MAX_ENVIRONMENT_BYTES {
             return Err(Error::new(
                 ErrorKind::InvalidArgument,
-                format!(
-                    "at {origin:.200}, the variables exceed the kernel's limit of {MAX_ENVIRONMENT_BYTES} bytes; use a \
-                 longer prefix"
-                ),
+                cause!(
+                    "at {origin:.200}, the variables exceed the kernel's limit of {MAX_ENVIRONMENT_BYTES} \
+                     bytes"
+                )
+                .hint("use a longer prefix"),
             ));
         }
         Ok(())

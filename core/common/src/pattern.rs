@@ -51,16 +51,24 @@ impl fmt::Display for Pattern {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
     /// The pattern is empty.
-    #[error("the pattern is empty; give a key, or a prefix followed by \"*\"")]
+    #[error("the pattern is empty; {hint}", hint = self.hint())]
     Empty,
     /// The pattern has this many bytes, which is more than [`MAX_PATTERN_BYTES`].
     #[error("the pattern has {0} bytes; the limit is {MAX_PATTERN_BYTES}")]
     TooLong(usize),
     /// This pattern has a `*` before its last character.
-    #[error(
-        "the pattern {0:?} has a \"*\" that is not its last character; give a key, or a prefix followed by \"*\""
-    )]
+    #[error("the pattern {0:?} has a \"*\" that is not its last character; {hint}", hint = self.hint())]
     MisplacedStar(String),
+}
+
+impl PatternError {
+    /// Returns the advice with which the message ends, or nothing.
+    pub fn hint(&self) -> &'static str {
+        match self {
+            Self::Empty | Self::MisplacedStar(_) => "give a key, or a prefix followed by \"*\"",
+            _ => "",
+        }
+    }
 }
 
 #[cfg(test)]

@@ -26,17 +26,33 @@ pub struct TextError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TextCause {
     /// A sequence that UTF-8 does not have.
-    #[error("not UTF-8; if the file is in Windows-1252, Latin-1 or a similar encoding, save it as UTF-8")]
+    #[error("not UTF-8; {hint}", hint = self.hint())]
     NotUtf8,
     /// Half a character or half a surrogate pair.
-    #[error("broken UTF-16, as if the file was cut or text in another encoding was added; save it as UTF-8")]
+    #[error(
+        "broken UTF-16, as if the file was cut or text in another encoding was added; {hint}",
+        hint = self.hint()
+    )]
     BrokenUtf16,
     /// U+0000, at which many readers silently stop. UTF-32, and UTF-16 without a byte order mark, are full of it.
     #[error(
-        "a zero byte (NUL); the file is binary or damaged, or in UTF-32, or in UTF-16 without a byte order mark; \
-         save it as UTF-8"
+        "a zero byte (NUL); the file is binary or damaged, or in UTF-32, or in UTF-16 without a byte order \
+         mark; {hint}",
+        hint = self.hint()
     )]
     ZeroByte,
+}
+
+impl TextCause {
+    /// Returns the advice with which the message ends, or nothing.
+    pub fn hint(&self) -> &'static str {
+        match self {
+            Self::NotUtf8 => {
+                "if the file is in Windows-1252, Latin-1 or a similar encoding, save it as UTF-8"
+            }
+            Self::BrokenUtf16 | Self::ZeroByte => "save it as UTF-8",
+        }
+    }
 }
 
 /// The encoding that a file's byte order mark declares. It matters to code that writes into the file, or that predicts

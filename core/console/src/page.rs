@@ -52,13 +52,27 @@ static FILES: [PageFile; 5] = [
 pub enum PageError {
     /// The program was compiled before `make console` had run.
     #[error(
-        "this program was built without the console, whose build needs Node.js 18 or later and npm: install them, \
-         run `make console` in cfgstore's source and build again, or install a package of cfgstore"
+        "this program was built without the console, whose build needs Node.js 18 or later and npm: {hint}",
+        hint = self.hint()
     )]
     NotBuilt,
     /// A file is missing or damaged.
-    #[error("cannot read the console's file {0}: {1}; check {FOLDER_VARIABLE}, or run `make console`")]
+    #[error("cannot read the console's file {0}: {1}; {hint}", hint = self.hint())]
     Unreadable(PathBuf, io::Error),
+}
+
+impl PageError {
+    /// Returns the advice with which the message ends, or nothing.
+    pub fn hint(&self) -> String {
+        let hint: &str = match self {
+            Self::NotBuilt => {
+                "install them, run `make console` in cfgstore's source and build again, or install a \
+                 package of cfgstore"
+            }
+            Self::Unreadable(..) => &format!("check {FOLDER_VARIABLE}, or run `make console`"),
+        };
+        hint.to_owned()
+    }
 }
 
 /// The console's HTML, script and styles.

@@ -202,13 +202,13 @@ impl Discovery {
             let _ = self.remove(&id, key.clone()).await;
             self.await_publication(&id, &key).await;
         }
-        let message = format!(
-            "the store refuses the agent's write of the instance, which it makes as its own user: {refusal}"
-        );
-        Err(match refusal.kind {
-            ErrorKind::Denied => Status::permission_denied(message),
-            _ => Status::failed_precondition(message),
-        })
+        let message =
+            cause!("the store refuses the agent's write of the instance, which it makes as its own user")
+                .because(refusal.exact());
+        Err(message.into_status(match refusal.kind {
+            ErrorKind::Denied => Code::PermissionDenied,
+            _ => Code::FailedPrecondition,
+        }))
     }
 
     /// Removes an instance of this host.

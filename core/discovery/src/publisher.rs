@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_client::services::Instance;
-use cfgstore_client::{Client, Error, ErrorKind, Result, Txn};
+use cfgstore_client::{Client, Error, ErrorKind, Message, Result, Txn, cause};
 use cfgstore_common::printable;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
@@ -404,12 +404,13 @@ impl Publisher {
         is_other_host.then_some(address)
     }
 
-    fn duplicate_host_message(&self, address: &str) -> String {
-        format!(
-            "the host at {} also has the name \"{}\"; unless it has just stopped, give each its own --service-host",
+    fn duplicate_host_message(&self, address: &str) -> Message {
+        cause!(
+            "the host at {} also has the name \"{}\"",
             printable(address),
             self.settings.host
         )
+        .hint("unless it has just stopped, give each its own --service-host")
     }
 
     /// Logs, once for each of its leases, that another host has this name. They clash in DNS even if they share no key.

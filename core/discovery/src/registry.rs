@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use bytes::Bytes;
-use cfgstore_client::cause;
 use cfgstore_client::services::{Check, Health, Instance, Registration};
+use cfgstore_client::{Message, cause};
 use cfgstore_common::{IgnorePoison, printable};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -119,9 +119,9 @@ impl Registry {
         match self.key_of(id) {
             found if found.as_deref() == expected => Ok(()),
             None => Err(unknown_instance_error(id)),
-            Some(_) => Err(Status::already_exists(
-                "another client has just registered this id; repeat the call",
-            )),
+            Some(_) => Err(cause!("another client has just registered this id")
+                .hint("repeat the call")
+                .into_status(Code::AlreadyExists)),
         }
     }
 
@@ -195,8 +195,8 @@ impl Registry {
     fn check_capacity(&self, new: &Registration) -> Result<(), Status> {
         let instances = self.instances();
         if instances.len() >= MAX_INSTANCES && !instances.contains_key(&new.id) {
-            let message = format!("a host has at most {MAX_INSTANCES} instances; deregister some");
-            return Err(Status::resource_exhausted(message));
+            let message = cause!("a host has at most {MAX_INSTANCES} instances").hint("deregister some");
+            return Err(message.into_status(Code::ResourceExhausted));
         }
 
         let mut other_checks = instances
@@ -220,7 +220,7 @@ impl Registry {
             let probe = self.prober.prepare(check, address, registration.port);
             probe.map_err(|reason| {
                 cause!("check \"{}\"", check.id)
-                    .because(reason.to_string())
+                    .because(Message::ending_in(&reason, reason.hint()))
                     .into_status(Code::InvalidArgument)
             })
         };

@@ -6,6 +6,18 @@ use cfgstore_common::printable;
 
 use crate::probe::InvalidCheck;
 
+impl InvalidCheck {
+    /// Returns the advice with which the message ends, or nothing.
+    pub(crate) fn hint(&self) -> &'static str {
+        match self {
+            InvalidCheck::TargetHasUser => "send an Authorization header instead",
+            InvalidCheck::NoPort => "give the instance one, or name the target in full",
+            InvalidCheck::OutsideNetworks(_) => "add its network to --service-check-networks",
+            _ => "",
+        }
+    }
+}
+
 impl fmt::Display for InvalidCheck {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -15,19 +27,18 @@ impl fmt::Display for InvalidCheck {
                 "its target is not valid ({error}); http takes a URL or a path that begins with /, and tcp host:port"
             ),
             InvalidCheck::TargetHasUser => {
-                formatter.write_str("its target has a user; send an Authorization header instead")
+                write!(formatter, "its target has a user; {}", self.hint())
             }
             InvalidCheck::NoPort => {
-                formatter.write_str("it has no port: give the instance one, or name the target in full")
+                write!(formatter, "it has no port: {}", self.hint())
             }
             InvalidCheck::OtherHost { own_address } => write!(
                 formatter,
                 "it may connect only to loopback or to the instance's address, {own_address}"
             ),
-            InvalidCheck::OutsideNetworks(ip) => write!(
-                formatter,
-                "checks may not connect to {ip}; add its network to --service-check-networks"
-            ),
+            InvalidCheck::OutsideNetworks(ip) => {
+                write!(formatter, "checks may not connect to {ip}; {}", self.hint())
+            }
             InvalidCheck::UnknownScheme => formatter.write_str("its URL must begin with http:// or https://"),
             InvalidCheck::Tls(reason) => formatter.write_str(reason),
             InvalidCheck::UnknownMethod => {

@@ -16,11 +16,10 @@ pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
     let Value::Object(members) = value else {
         return Err(PrintError::new(
             "",
-            "a .env file holds names and strings, and this value is not an object; use another format",
+            "a .env file holds names and strings, and this value is not an object",
         ));
     };
-    let to_print_error =
-        |name, cause| PrintError::new(join_path("", name), format!("{cause}; use another format"));
+    let to_print_error = |name, cause| PrintError::new(join_path("", name), cause);
     members
         .iter()
         .map(|(name, value)| print_assignment(name, value).map_err(|cause| to_print_error(name, cause)))

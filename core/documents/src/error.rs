@@ -78,6 +78,8 @@ pub struct PrintError {
     pub path: String,
     /// The problem and how to fix it.
     pub message: String,
+    /// The advice with which the message ends.
+    pub hint: &'static str,
 }
 
 impl ParseError {
@@ -97,6 +99,12 @@ impl ParseError {
         &self.message[..self.message.len() - self.remedy_bytes as usize]
     }
 
+    /// Returns the remedy with which the message ends, or nothing if it is not stated apart.
+    pub fn hint(&self) -> &str {
+        let remedy = &self.message[self.cause().len()..];
+        remedy.strip_prefix("; ").unwrap_or_default()
+    }
+
     /// Returns an error at a byte of a text.
     pub(crate) fn at_offset(text: &str, offset: usize, mistake: impl Into<Mistake>) -> ParseError {
         let before = &text.as_bytes()[..offset.min(text.len())];
@@ -113,10 +121,19 @@ impl ParseError {
 }
 
 impl PrintError {
-    pub(crate) fn new(path: impl Into<String>, message: impl Into<String>) -> PrintError {
+    pub(crate) fn new(path: impl Into<String>, cause: impl fmt::Display) -> PrintError {
+        PrintError::with_hint(path, cause, "use another format")
+    }
+
+    pub(crate) fn with_hint(
+        path: impl Into<String>,
+        cause: impl fmt::Display,
+        hint: &'static str,
+    ) -> PrintError {
         PrintError {
             path: path.into(),
-            message: message.into(),
+            message: format!("{cause}; {hint}"),
+            hint,
         }
     }
 }

@@ -26,6 +26,9 @@ const MAX_OUTER_PUNCTUATION_CHARS: usize = 4;
 const MAX_CONTEXT_CHARS: usize = 100;
 
 impl ParseError {
+    /// The advice with which [`ParseError::describe_secret`] ends.
+    pub const SECRET_HINT: &str = "check the quoting. The details are hidden, because the value is a secret";
+
     /// Describes an error in a secret, and gives only its position. The message may quote the name of a variable, and
     /// the end of `PASSWORD=ab$cd` looks like one.
     pub fn describe_secret(&self, file: &[u8]) -> String {
@@ -34,9 +37,7 @@ impl ParseError {
             (line, 0) => format!("line {line}"),
             (line, column) => format!("line {line}, column {column}"),
         };
-        format!(
-            "{position}: syntax error; check the quoting. The details are hidden, because the value is a secret"
-        )
+        format!("{position}: syntax error; {}", Self::SECRET_HINT)
     }
 
     /// Returns the message, followed by the line of `file` and a caret at the column. Any value may be a secret,

@@ -3,7 +3,7 @@
 //! serde_json's own errors name only what its grammar expects. The explanation looks at the text after the last token
 //! that was read.
 
-use crate::error::ParseError;
+use crate::error::{Mistake, ParseError};
 use crate::json::is_json;
 use crate::scanner::{Scanner, is_blank};
 use crate::wording::json::JsonMistake;
@@ -68,9 +68,10 @@ pub(crate) fn explain(text: &str, progress: &Progress) -> ParseError {
         .map(|offset| OpenBracket::at(text, *offset));
     match (open, progress.last) {
         (None, Token::Value) => text_after_document(&scanner),
-        (None, _) if scanner.peek().is_none() => {
-            ParseError::new(0, "not JSON: the file is empty; write {} or null")
-        }
+        (None, _) if scanner.peek().is_none() => ParseError::new(
+            0,
+            Mistake::with_remedy("not JSON: the file is empty", "write {} or null"),
+        ),
         (None, _) => invalid_value(&mut scanner),
         (Some(open), Token::Name) => invalid_member(&mut scanner, open),
         (Some(open), _) => invalid_item(&mut scanner, open, progress),

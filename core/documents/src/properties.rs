@@ -146,7 +146,7 @@ pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
     let Value::Object(members) = value else {
         return Err(PrintError::new(
             "",
-            "a .properties file holds names and strings, and this value is not an object; use another format",
+            "a .properties file holds names and strings, and this value is not an object",
         ));
     };
     let mut out = String::new();
@@ -154,7 +154,7 @@ pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
         let Value::String(text) = value else {
             return Err(PrintError::new(
                 join_path("", name),
-                "a .properties file holds strings only; use another format",
+                "a .properties file holds strings only",
             ));
         };
         push_escaped(name, |_, c| matches!(c, ' ' | '=' | ':' | '#' | '!'), &mut out);

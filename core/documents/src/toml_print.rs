@@ -19,7 +19,7 @@ pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
     let Value::Object(members) = value else {
         return Err(PrintError::new(
             "",
-            "a TOML file is a table, and this value is not an object; use another format",
+            "a TOML file is a table, and this value is not an object",
         ));
     };
     check_printable(value, &mut Vec::new())?;
@@ -34,7 +34,7 @@ fn check_printable<'a>(value: &'a Value, path: &mut Vec<Cow<'a, str>>) -> Result
         let path = path
             .iter()
             .fold(String::new(), |path, name| join_path(&path, name));
-        return Err(PrintError::new(path, format!("{problem}; use another format")));
+        return Err(PrintError::new(path, problem));
     }
 
     let mut check_child = |name, child| {

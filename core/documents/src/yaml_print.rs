@@ -73,7 +73,7 @@ fn print_name(name: &str, out: &mut String) -> Result<(), PrintError> {
     } else {
         return Ok(());
     };
-    Err(PrintError::new("", format!("{problem}; use JSON")))
+    Err(PrintError::with_hint("", problem, "use JSON"))
 }
 
 fn print_number(number: &Number, out: &mut String) -> Result<(), PrintError> {
@@ -82,8 +82,8 @@ fn print_number(number: &Number, out: &mut String) -> Result<(), PrintError> {
         // YAML 1.1 reads an exponent as a string, unless there are a point and a sign.
         Some((mantissa, exponent)) => !mantissa.contains('.') || !exponent.starts_with(['+', '-']),
         None if !text.contains('.') && number.as_integer().is_none() => {
-            let message = "Symfony Yaml reads an integer beyond 64 bits as a string; use JSON";
-            return Err(PrintError::new("", message));
+            let cause = "Symfony Yaml reads an integer beyond 64 bits as a string";
+            return Err(PrintError::with_hint("", cause, "use JSON"));
         }
         // Symfony Yaml reads this as a string.
         None => text == "-0",

@@ -27,7 +27,11 @@ pub enum SnapshotError {
         fault: &'static str,
     },
     /// The file is truncated.
-    #[error("{} is truncated: it has {found} bytes of {expected}; take another snapshot", .path.display())]
+    #[error(
+        "{} is truncated: it has {found} bytes of {expected}; {hint}",
+        .path.display(),
+        hint = self.hint()
+    )]
     Truncated {
         /// The file.
         path: PathBuf,
@@ -37,22 +41,27 @@ pub enum SnapshotError {
         expected: u64,
     },
     /// The content does not match the SHA-256 at its end.
-    #[error("{} does not match its checksum: it was damaged or changed; take another snapshot", .path.display())]
+    #[error(
+        "{} does not match its checksum: it was damaged or changed; {hint}",
+        .path.display(),
+        hint = self.hint()
+    )]
     HashMismatch {
         /// The file.
         path: PathBuf,
     },
     /// There is no SHA-256 at the end: the file was copied from etcd's data directory.
     #[error(
-        "{} has no checksum, as when it was copied from a data directory; --skip-hash-check uses it anyway",
-        .path.display()
+        "{} has no checksum, as when it was copied from a data directory; {hint}",
+        .path.display(),
+        hint = self.hint()
     )]
     HashMissing {
         /// The file.
         path: PathBuf,
     },
     /// A page is corrupt.
-    #[error("{} is damaged at page {page}: {fault}; take another snapshot", .path.display())]
+    #[error("{} is damaged at page {page}: {fault}; {hint}", .path.display(), hint = self.hint())]
     Damaged {
         /// The file.
         path: PathBuf,
@@ -80,6 +89,17 @@ pub enum SnapshotError {
 }
 
 impl SnapshotError {
+    /// Returns the advice with which the message ends, or nothing.
+    pub fn hint(&self) -> &'static str {
+        match self {
+            Self::Truncated { .. } | Self::HashMismatch { .. } | Self::Damaged { .. } => {
+                "take another snapshot"
+            }
+            Self::HashMissing { .. } => "--skip-hash-check uses it anyway",
+            _ => "",
+        }
+    }
+
     /// Converts the errors of reading a file.
     pub fn io(path: &Path) -> impl Fn(io::Error) -> SnapshotError + Copy {
         move |source| {

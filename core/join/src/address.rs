@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddr
 use std::path::Path;
 use std::time::Duration;
 
-use cfgstore_client::{Error, ErrorKind, Result};
+use cfgstore_client::{Error, ErrorKind, Result, cause};
 use cfgstore_tls::rustls::pki_types::ServerName;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
@@ -178,8 +178,7 @@ pub async fn dial(target: &str) -> Result<TcpStream> {
         Ok(Err(error)) => error.to_string(),
         Err(_) => "no answer".to_owned(),
     };
-    let message = format!(
-        "cannot reach {target}: {reason}; check that the member runs, and open that port in the firewall"
-    );
+    let message = cause!("cannot reach {target}: {reason}")
+        .hint("check that the member runs, and open that port in the firewall");
     Err(Error::new(ErrorKind::Unavailable, message))
 }

@@ -18,7 +18,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::seal::master::MasterKeys;
-use cfgstore_client::{Error, ErrorKind, Result, TlsOptions};
+use cfgstore_client::{Error, ErrorKind, Message, Result, TlsOptions, cause};
 use cfgstore_os::data_dir::{CLUSTER, LAST_MEMBERS, NODE, SET_ASIDE};
 use cfgstore_tls::{KeyFiles, PrivateKey};
 use serde::de::DeserializeOwned;
@@ -212,7 +212,7 @@ impl IdentityFolder {
     pub fn save_enrolled(&self, enrolled: pb::Enrolled, node: Node) -> Result<Node> {
         // A host that saved an empty list could never ask again.
         if enrolled.members.is_empty() {
-            let message = "the cluster is still starting, and has named no members; try again";
+            let message = cause!("the cluster is still starting, and has named no members").hint("try again");
             return Err(Error::new(ErrorKind::Unavailable, message));
         }
 
@@ -321,7 +321,7 @@ impl IdentityFolder {
             let folder_owner = self.0.symlink_metadata()?.uid();
             if folder_owner != 0 && folder_owner != file_owner {
                 return Err(io::Error::other(
-                    "it has another owner than its folder; use chown",
+                    cause!("it has another owner than its folder").hint("use chown"),
                 ));
             }
             io::read_to_string(file)
@@ -344,7 +344,8 @@ impl IdentityFolder {
 
     /// Returns the error for a file of the folder. An empty `name` stands for the folder itself.
     fn failed(&self, action: &str, name: &str, error: io::Error) -> Error {
-        let message = format!("cannot {action} {}: {error}", self.0.join(name).display());
+        let message =
+            cause!("cannot {action} {}", self.0.join(name).display()).because(Message::of_io(&error));
         Error::new(ErrorKind::Internal, message)
     }
 }

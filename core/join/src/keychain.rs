@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use cfgstore_client::Result;
+use cfgstore_client::{Error, ErrorKind, Result, cause};
 use cfgstore_tls::{CLOCK_TOLERANCE, PrivateKey, PublicKey, Subject, UnverifiedCertificate};
 use serde::{Deserialize, Serialize};
 
@@ -141,9 +141,8 @@ impl Keychain {
                 return Ok((&list[index..], PrivateKey::parse(key).map_err(internal)?));
             }
         }
-        Err(internal(
-            "this member has no key of the CA; remove it and join again",
-        ))
+        let message = cause!("this member has no key of the CA").hint("remove it and join again");
+        Err(Error::new(ErrorKind::Internal, message))
     }
 
     /// Issues a certificate for `key`, followed by its chain. With an `address` it is for the member there, and

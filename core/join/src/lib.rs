@@ -14,7 +14,7 @@ pub mod local;
 mod unheard;
 mod wording;
 
-use cfgstore_client::{Error, ErrorKind, Result};
+use cfgstore_client::{Error, ErrorKind, Message, Result, cause};
 
 pub use address::{Address, dial};
 pub use cfgstore_client::token::{Kind, Token};
@@ -38,13 +38,14 @@ pub fn check_name(name: &str) -> Result<()> {
         name.len() <= 80 && name.starts_with(char::is_alphanumeric) && name.bytes().all(is_allowed);
     if !is_valid {
         return Err(invalid(
-            "a name has up to 80 letters, digits, dots, - and _, and starts with a letter or digit; choose one with --name",
+            cause!("a name has up to 80 letters, digits, dots, - and _, and starts with a letter or digit")
+                .hint("choose one with --name"),
         ));
     }
     Ok(())
 }
 
-fn invalid(message: impl Into<String>) -> Error {
+fn invalid(message: impl Into<Message>) -> Error {
     Error::new(ErrorKind::InvalidArgument, message)
 }
 

@@ -5,6 +5,7 @@
 
 use std::path::Path;
 
+use cfgstore_client::cause;
 use cfgstore_os::data_dir::{self, ReplaceScope, StagingPurpose};
 use serde::{Deserialize, Serialize};
 
@@ -134,11 +135,11 @@ impl JoinClusterRequest {
         let token = Token::parse(self.token.as_bytes())?;
         match token.kind {
             Kind::User => Err(invalid(
-                "this token is for a person or a CI job; use it with `cfgctl login`",
+                cause!("this token is for a person or a CI job").hint("use it with `cfgctl login`"),
             )),
             Kind::Host if self.address.is_some() => Err(invalid(
-                "this token is for an application host, which takes no address or port; get one for a member with \
-                 `cfgctl token create member`",
+                cause!("this token is for an application host, which takes no address or port")
+                    .hint("get one for a member with `cfgctl token create member`"),
             )),
             _ => Ok(token),
         }

@@ -3,7 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 
-use cfgstore_client::{Error, ErrorKind};
+use cfgstore_client::{Error, ErrorKind, cause};
 
 use crate::invalid;
 
@@ -26,23 +26,21 @@ impl From<EnrollError<'_>> for Error {
     fn from(error: EnrollError<'_>) -> Error {
         match error {
             EnrollError::ClockSkew { secs } => {
-                let message = format!(
-                    "the clocks of this host and the cluster differ by {secs} seconds; correct the wrong \
-                     one, for example with `timedatectl set-ntp true`"
-                );
+                let message = cause!("the clocks of this host and the cluster differ by {secs} seconds")
+                    .hint("correct the wrong one, for example with `timedatectl set-ntp true`");
                 Error::new(ErrorKind::Unavailable, message)
             }
             EnrollError::OtherCluster { endpoint } => {
-                let message = format!(
-                    "the server at {endpoint} does not match the token, which may be for another \
-                     cluster; get one from `cfgctl token create` on a member"
-                );
+                let message = cause!(
+                    "the server at {endpoint} does not match the token, which may be for another cluster"
+                )
+                .hint("get one from `cfgctl token create` on a member");
                 Error::new(ErrorKind::Tls, message)
             }
-            EnrollError::CannotListen { socket, error } => invalid(format!(
-                "cannot listen on {socket}: {error}; free that port, or choose others with --port \
-                 and --peer-port"
-            )),
+            EnrollError::CannotListen { socket, error } => invalid(
+                cause!("cannot listen on {socket}: {error}")
+                    .hint("free that port, or choose others with --port and --peer-port"),
+            ),
         }
     }
 }

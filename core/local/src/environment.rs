@@ -17,7 +17,7 @@ use cfgstore_client::environment::{Declaration, Name, Stored, Text, resolve};
 use cfgstore_client::seal::Keyring;
 use cfgstore_client::variables::matches;
 use cfgstore_client::variables::php::{is_reserved, items};
-use cfgstore_client::{Error, ErrorKind, Result, cause};
+use cfgstore_client::{Error, ErrorKind, Message, Result, cause};
 use cfgstore_link_values::Fingerprint;
 use cfgstore_link_values::disk::{DiskCopy, SealedOverrides};
 use cfgstore_mirror::{Entry, Snapshot};
@@ -42,11 +42,12 @@ pub struct ResolvedEnvironment {
 impl ResolvedEnvironment {
     /// Removes the variables that `allowed` does not match, and returns a message for each. `allowed` is the value of
     /// PHP's setting `cfgstore.env_allow`.
-    pub fn retain_allowed(&mut self, allowed: &str) -> Vec<String> {
+    pub fn retain_allowed(&mut self, allowed: &str) -> Vec<Message> {
         let is_refused = |name: &&String| !matches(name, items(allowed));
         let refused: Vec<String> = self.values.keys().filter(is_refused).cloned().collect();
         self.values.retain(|name, _| refused.binary_search(name).is_err());
-        let sentence = |name| format!("{name} is not allowed; remove it, or add it to cfgstore.env_allow");
+        let sentence =
+            |name| cause!("{name} is not allowed").hint("remove it, or add it to cfgstore.env_allow");
         refused.iter().map(sentence).collect()
     }
 }

@@ -7,7 +7,7 @@ mod random;
 mod tracker;
 
 use cfgstore_client::services::{Choice, Health, Instance, Query, check_name};
-use cfgstore_client::{Error, ErrorKind, Result};
+use cfgstore_client::{Error, ErrorKind, Result, cause};
 use cfgstore_common::printable;
 use cfgstore_mirror::{Entry, Snapshot};
 
@@ -71,10 +71,9 @@ pub fn query_bytes(query: &Query) -> usize {
 /// them, because the unreadable instances would otherwise seem to be down.
 pub fn service_entries<'a>(snapshot: &'a Snapshot, prefix: &'a str) -> Result<Vec<Entry<'a>>> {
     if !snapshot.covers_prefix(prefix.as_bytes()) {
-        let message = format!(
-            "this process has no permission to look up this service; grant one of its roles the right to read the \
-             prefix {prefix}"
-        );
+        let message = cause!("this process has no permission to look up this service").hint(format!(
+            "grant one of its roles the right to read the prefix {prefix}"
+        ));
         return Err(Error::new(ErrorKind::Denied, message));
     }
     let entries = snapshot.iter_prefix(prefix.as_bytes());

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use cfgstore_client::blocking::{Client, Mode};
 use cfgstore_client::host::{HostPaths, explain_denial};
 use cfgstore_client::{
-    Address, AgentStatus, Error, ErrorKind, LiveKeyring, Options, RequireEndpoints, SecuritySettings,
+    Address, AgentStatus, Error, ErrorKind, LiveKeyring, Options, RequireEndpoints, SecuritySettings, cause,
     join_token, trust,
 };
 use cfgstore_mirror::{GenerationChanges, ReadError, Reader, Snapshot};
@@ -490,11 +490,7 @@ fn open(path: &Path) -> Result<Reader, Error> {
     })?;
     Reader::open(path).map_err(|error| match error {
         ReadError::Denied { .. } => {
-            let message = format!(
-                "no permission to read {}: {}",
-                path.display(),
-                explain_denial(path)
-            );
+            let message = cause!("no permission to read {}", path.display()).because(explain_denial(path));
             Error::new(ErrorKind::Denied, message)
         }
         error => from_mirror(&error),

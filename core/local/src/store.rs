@@ -38,7 +38,7 @@ use std::time::Duration;
 use arc_swap::{ArcSwap, Guard};
 use cfgstore_client::blocking::Client;
 use cfgstore_client::paths::Layers;
-use cfgstore_client::{Error, ErrorKind, Result};
+use cfgstore_client::{Error, ErrorKind, Result, cause};
 
 use crate::Writes;
 use crate::releases::ReleaseMode;
@@ -79,16 +79,15 @@ impl ReadOptions {
         merge: bool,
         prefix: &mut Vec<u8>,
     ) -> Result<()> {
-        let invalid = |message: String| Error::new(ErrorKind::InvalidArgument, message);
         let Some(layers) = layers else {
             return Ok(cfgstore_client::paths::prefix::check_client_prefix(prefix)?);
         };
         if !prefix.is_empty() {
-            return Err(invalid(
-                "a prefix and layers are both given; make the prefix the first layer".into(),
-            ));
+            let message =
+                cause!("a prefix and layers are both given").hint("make the prefix the first layer");
+            return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
-        let layers = Layers::new(layers, merge).map_err(|error| invalid(error.to_string()))?;
+        let layers = Layers::new(layers, merge)?;
         *prefix = layers.prefixes()[0].to_vec();
         self.layers = Some(layers);
         Ok(())
@@ -151,7 +150,8 @@ impl ReadGuard {
 
 #[cold]
 fn withdrawn() -> Error {
-    let message = "a permission of this process was withdrawn after the view was taken; take a new view";
+    let message =
+        cause!("a permission of this process was withdrawn after the view was taken").hint("take a new view");
     Error::new(ErrorKind::Denied, message)
 }
 

@@ -10,13 +10,17 @@ use std::path::{Path, PathBuf};
 #[non_exhaustive]
 pub enum ReadError {
     /// The directory or its control page does not exist.
-    #[error("no mirror at {path}: start the host agent, or check the path", path = .path.display())]
+    #[error("no mirror at {path}: {hint}", path = .path.display(), hint = self.hint())]
     NotFound {
         /// The path that does not exist.
         path: PathBuf,
     },
     /// The mirror exists, but its publisher has not published anything yet.
-    #[error("the mirror at {path} holds no generation yet: wait for its publisher", path = .path.display())]
+    #[error(
+        "the mirror at {path} holds no generation yet: {hint}",
+        path = .path.display(),
+        hint = self.hint()
+    )]
     NotPublished {
         /// The mirror's directory.
         path: PathBuf,
@@ -29,8 +33,9 @@ pub enum ReadError {
     },
     /// The file has an unsupported format version.
     #[error(
-        "{path} has mirror format {found}, this program reads {supported}: use the same release for the agent and this program",
-        path = .path.display()
+        "{path} has mirror format {found}, this program reads {supported}: {hint}",
+        path = .path.display(),
+        hint = self.hint()
     )]
     OtherVersion {
         /// The file.
@@ -42,8 +47,9 @@ pub enum ReadError {
     },
     /// The file's length differs from the length in its header.
     #[error(
-        "{path} is {actual_bytes} bytes long instead of {expected_bytes}: wait for the next generation",
-        path = .path.display()
+        "{path} is {actual_bytes} bytes long instead of {expected_bytes}: {hint}",
+        path = .path.display(),
+        hint = self.hint()
     )]
     Truncated {
         /// The file.
@@ -55,8 +61,9 @@ pub enum ReadError {
     },
     /// The file is inconsistent or fails a checksum.
     #[error(
-        "{path} is damaged at byte {offset} ({what}): restart the host agent, which publishes a new one",
-        path = .path.display()
+        "{path} is damaged at byte {offset} ({what}): {hint}",
+        path = .path.display(),
+        hint = self.hint()
     )]
     Damaged {
         /// The file.
@@ -81,13 +88,21 @@ pub enum ReadError {
         why: &'static str,
     },
     /// A process other than the publisher removed a file of the current generation.
-    #[error("{path} of the current generation is missing: restart the host agent", path = .path.display())]
+    #[error(
+        "{path} of the current generation is missing: {hint}",
+        path = .path.display(),
+        hint = self.hint()
+    )]
     Missing {
         /// The file.
         path: PathBuf,
     },
     /// The publisher kept replacing the generation before this reader could open it.
-    #[error("the mirror at {path} changed {attempts} times while it was being opened: try again", path = .path.display())]
+    #[error(
+        "the mirror at {path} changed {attempts} times while it was being opened: {hint}",
+        path = .path.display(),
+        hint = self.hint()
+    )]
     Busy {
         /// The mirror's directory.
         path: PathBuf,
@@ -107,6 +122,20 @@ pub enum ReadError {
 }
 
 impl ReadError {
+    /// Returns the advice with which the message ends, or nothing.
+    pub fn hint(&self) -> &'static str {
+        match self {
+            Self::NotFound { .. } => "start the host agent, or check the path",
+            Self::NotPublished { .. } => "wait for its publisher",
+            Self::OtherVersion { .. } => "use the same release for the agent and this program",
+            Self::Truncated { .. } => "wait for the next generation",
+            Self::Damaged { .. } => "restart the host agent, which publishes a new one",
+            Self::Missing { .. } => "restart the host agent",
+            Self::Busy { .. } => "try again",
+            _ => "",
+        }
+    }
+
     pub(crate) fn io(path: &Path, operation: &'static str, source: io::Error) -> Self {
         let path = path.to_path_buf();
         match source.kind() {

@@ -44,13 +44,15 @@ pub struct InvalidEntry(String);
 
 /// A target is not on the allow-list.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error(
-    "notifications to {host}, port {port}, are not allowed: choose another target, or add this one to the \
-     members' --notify-allowed-targets"
-)]
+#[error("notifications to {host}, port {port}, are not allowed: {hint}", hint = Self::HINT)]
 pub struct TargetNotAllowed {
     host: String,
     port: u16,
+}
+
+impl TargetNotAllowed {
+    /// The advice with which the message ends.
+    pub const HINT: &str = "choose another target, or add this one to the members' --notify-allowed-targets";
 }
 
 impl FromStr for AllowedTargets {

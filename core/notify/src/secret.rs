@@ -3,6 +3,8 @@
 use std::fmt;
 use std::path::{Component, Path, PathBuf};
 
+use cfgstore_common::Reason;
+
 /// Required prefix of the environment variables that a rule may refer to. A client that can set rules can
 /// send the referenced value to any server as a password, so other variables must not be accessible.
 pub const ENV_PREFIX: &str = "CFGSTORE_SECRET_";
@@ -21,7 +23,7 @@ pub enum SecretRef {
 
 impl SecretRef {
     /// Parses a reference. The error omits the input, which may be a secret entered by mistake.
-    pub fn parse(text: &str) -> Result<SecretRef, String> {
+    pub fn parse(text: &str) -> Result<SecretRef, Reason> {
         if let Some(name) = text.strip_prefix("env:") {
             let plain = |c: char| c.is_ascii_alphanumeric() || c == '_';
             return match name.strip_prefix(ENV_PREFIX) {
@@ -29,8 +31,10 @@ impl SecretRef {
                     Ok(SecretRef::Env(name.to_owned()))
                 }
                 _ => Err(format!(
-                    "the variable's name must begin with {ENV_PREFIX} and continue with letters, digits and '_', as in env:{ENV_PREFIX}HOOK"
-                )),
+                    "the variable's name must begin with {ENV_PREFIX} and continue with letters, digits \
+                     and '_', as in env:{ENV_PREFIX}HOOK"
+                )
+                .into()),
             };
         }
         if let Some(path) = text.strip_prefix("file:") {
@@ -43,13 +47,14 @@ impl SecretRef {
             return if inside {
                 Ok(SecretRef::File(path.into()))
             } else {
-                Err(
-                    "the file must be a path inside the members' secrets directory, as in file:hook"
-                        .to_owned(),
-                )
+                Err("the file must be a path inside the members' secrets directory, as in file:hook".into())
             };
         }
-        Err("a rule must not contain a secret: refer to it as env:NAME or file:PATH".to_owned())
+        Err(Reason::with_hint(
+            "a rule must not contain a secret",
+            ": ",
+            "refer to it as env:NAME or file:PATH",
+        ))
     }
 }
 
@@ -159,7 +164,7 @@ mod tests {
             "file:../x",
             "file:a/../../x",
         ] {
-            let error = SecretRef::parse(text).unwrap_err();
+            let error = SecretRef::parse(text).unwrap_err().to_string();
             assert!(!error.contains("hunter2"), "{error}");
         }
     }

@@ -1,5 +1,6 @@
 //! Validates rules. This happens once, before a rule is replicated.
 
+use cfgstore_common::Reason;
 use lettre::message::Mailbox;
 use thiserror::Error;
 use url::{Host, Url};
@@ -24,10 +25,17 @@ const MAX_TEXT_BYTES: usize = 320;
 #[error("the {part} of the notification: {why}")]
 pub struct InvalidRule {
     part: &'static str,
-    why: String,
+    why: Reason,
 }
 
-fn invalid(part: &'static str, why: impl Into<String>) -> InvalidRule {
+impl InvalidRule {
+    /// Returns the advice with which the message ends, or nothing.
+    pub fn hint(&self) -> &'static str {
+        self.why.hint()
+    }
+}
+
+fn invalid(part: &'static str, why: impl Into<Reason>) -> InvalidRule {
     InvalidRule {
         part,
         why: why.into(),
@@ -55,7 +63,11 @@ impl Rule {
             ));
         }
         if self.key.is_empty() {
-            let why = "the key is empty; to select all keys, use \"\\0\" as both key and range end";
+            let why = Reason::with_hint(
+                "the key is empty",
+                "; ",
+                "to select all keys, use \"\\0\" as both key and range end",
+            );
             return Err(invalid("range", why));
         }
         match &self.target {
@@ -106,22 +118,26 @@ pub(crate) fn is_reference(text: &str) -> bool {
 }
 
 /// Parses a Slack URL. The URL is a secret, so it must use TLS or a loopback address.
-pub(crate) fn slack_url(text: &str) -> Result<Url, String> {
+pub(crate) fn slack_url(text: &str) -> Result<Url, Reason> {
     let url = http_url(text)?;
     match url.scheme() == "https" || is_loopback(&url) {
         true => Ok(url),
-        false => Err("it is a secret, and http would send it in plaintext: write https://".to_owned()),
+        false => Err(Reason::with_hint(
+            "it is a secret, and http would send it in plaintext",
+            ": ",
+            "write https://",
+        )),
     }
 }
 
 /// Parses an HTTP URL. The error does not quote it.
-pub(crate) fn http_url(text: &str) -> Result<Url, String> {
+pub(crate) fn http_url(text: &str) -> Result<Url, Reason> {
     let url = parse_url(text)?;
     if !matches!(url.scheme(), "http" | "https") {
-        return Err("it must begin with http:// or https://".to_owned());
+        return Err("it must begin with http:// or https://".into());
     }
     if url.host().is_none() {
-        return Err("it names no host".to_owned());
+        return Err("it names no host".into());
     }
     Ok(url)
 }
@@ -132,16 +148,24 @@ pub(crate) fn host_and_port(url: &Url) -> (String, u16) {
     (host.to_owned(), url.port_or_known_default().unwrap_or(80))
 }
 
-fn parse_url(text: &str) -> Result<Url, String> {
+fn parse_url(text: &str) -> Result<Url, Reason> {
     if text.len() > MAX_URL_BYTES {
-        return Err(format!("it has more than {MAX_URL_BYTES} bytes"));
+        return Err(format!("it has more than {MAX_URL_BYTES} bytes").into());
     }
     let url = Url::parse(text).map_err(|error| format!("it can't be read: {error}"))?;
     if !url.username().is_empty() || url.password().is_some() {
-        return Err("a name or password in a URL would be kept in plaintext: leave it out".to_owned());
+        return Err(Reason::with_hint(
+            "a name or password in a URL would be kept in plaintext",
+            ": ",
+            "leave it out",
+        ));
     }
     if url.fragment().is_some() {
-        return Err("a fragment (#…) is not sent: leave it out".to_owned());
+        return Err(Reason::with_hint(
+            "a fragment (#…) is not sent",
+            ": ",
+            "leave it out",
+        ));
     }
     Ok(url)
 }
@@ -173,18 +197,18 @@ pub(crate) struct SmtpServer {
 }
 
 /// Reads an SMTP server's address.
-pub(crate) fn smtp_server(text: &str) -> Result<SmtpServer, String> {
+pub(crate) fn smtp_server(text: &str) -> Result<SmtpServer, Reason> {
     let (scheme, rest) = text.split_once("://").unwrap_or_default();
     let (encryption, port) = match scheme {
         "smtp" => (Encryption::None, 25),
         "smtp+starttls" => (Encryption::StartTls, 587),
         "smtps" => (Encryption::Tls, 465),
-        _ => return Err("it must begin with smtp://, smtp+starttls:// or smtps://".to_owned()),
+        _ => return Err("it must begin with smtp://, smtp+starttls:// or smtps://".into()),
     };
     // Substitute `https`, because `url` validates hosts only for schemes that it knows.
     let url = parse_url(&format!("https://{rest}"))?;
     if url.path() != "/" || url.query().is_some() {
-        return Err("write only the host and the port, as in smtps://mail.example.com:465".to_owned());
+        return Err("write only the host and the port, as in smtps://mail.example.com:465".into());
     }
     let host = url.host_str().ok_or("it names no host")?;
     let port = match url.port() {
@@ -233,7 +257,11 @@ fn check_email(email: &Email) -> Result<(), InvalidRule> {
         return Err(invalid("user", "it is too long, or has control characters"));
     }
     if server.encryption == Encryption::None && !server.is_loopback {
-        let why = "smtp:// would send the password in plaintext: write smtp+starttls:// or smtps://";
+        let why = Reason::with_hint(
+            "smtp:// would send the password in plaintext",
+            ": ",
+            "write smtp+starttls:// or smtps://",
+        );
         return Err(invalid("server", why));
     }
     SecretRef::parse(&email.password)

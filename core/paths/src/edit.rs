@@ -16,19 +16,22 @@ use crate::path;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EditError {
     /// The stored value is not JSON.
-    #[error("its value is not JSON; put the whole key instead")]
+    #[error("its value is not JSON; {hint}", hint = self.hint())]
     NotJson,
     /// The new value is not JSON.
-    #[error("the new value is not JSON; encode it first")]
+    #[error("the new value is not JSON; {hint}", hint = self.hint())]
     ValueNotJson,
     /// A segment is empty or not UTF-8.
-    #[error("a part of the path is empty or not UTF-8; write a dot in a name as \\.")]
+    #[error("a part of the path is empty or not UTF-8; {hint}", hint = self.hint())]
     BadSegment,
     /// The path leads through a string, number, boolean or null. The field is the segment that it lacks.
-    #[error("the value that should contain {0:?} is neither an object nor a list; set that value instead")]
+    #[error(
+        "the value that should contain {0:?} is neither an object nor a list; {hint}",
+        hint = self.hint()
+    )]
     Scalar(String),
     /// A segment is not a position in a list, nor the one after its end.
-    #[error("{segment:?} is not a position in a list of {length} items; use 0 to {length}")]
+    #[error("{segment:?} is not a position in a list of {length} items; {hint}", hint = self.hint())]
     OutsideList {
         /// The segment.
         segment: String,
@@ -38,7 +41,7 @@ pub enum EditError {
     /// The path has the segment `0` below a value that does not exist, as `hosts.0` has in `{}`. The edit would
     /// create `{"hosts":{"0":…}}`, although the user probably means a list. If the document is merged over another one,
     /// that object would also replace the other's list.
-    #[error("there is no list or object that could contain {0:?}; set the whole list or object instead")]
+    #[error("there is no list or object that could contain {0:?}; {hint}", hint = self.hint())]
     NoList(String),
     /// The result could not be decoded.
     #[error("the result would be nested more than {MAX_DEPTH} levels deep")]
@@ -46,6 +49,22 @@ pub enum EditError {
     /// There is nothing to remove.
     #[error("there is nothing at that path")]
     Missing,
+}
+
+impl EditError {
+    /// Returns the advice with which the message ends, or nothing.
+    pub fn hint(&self) -> String {
+        let hint: &str = match self {
+            Self::NotJson => "put the whole key instead",
+            Self::ValueNotJson => "encode it first",
+            Self::BadSegment => "write a dot in a name as \\.",
+            Self::Scalar(_) => "set that value instead",
+            Self::OutsideList { length, .. } => &format!("use 0 to {length}"),
+            Self::NoList(_) => "set the whole list or object instead",
+            _ => "",
+        };
+        hint.to_owned()
+    }
 }
 
 /// Returns the document with `value` at `path`, which names a [field](crate::field) as it does for a read.

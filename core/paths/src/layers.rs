@@ -19,22 +19,31 @@ pub const MAX_LAYERS: usize = 8;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LayersError {
     /// There are none, or too many.
-    #[error("there are {0} layers; name 1 to {MAX_LAYERS} prefixes")]
+    #[error("there are {0} layers; {hint}", hint = self.hint())]
     Count(usize),
     /// One of them is no folder.
     #[error(transparent)]
     Prefix(#[from] PrefixError),
     /// The keys of one layer would also appear in another.
-    #[error(
-        "the layer {inner:?} lies inside the layer {outer:?}; use prefixes side by side, such as \
-         \"/shop/prod/\" and \"/shop/base/\""
-    )]
+    #[error("the layer {inner:?} lies inside the layer {outer:?}; {hint}", hint = self.hint())]
     Nested {
         /// The longer prefix.
         inner: String,
         /// The prefix with which it begins.
         outer: String,
     },
+}
+
+impl LayersError {
+    /// Returns the advice with which the message ends, or nothing.
+    pub fn hint(&self) -> String {
+        let hint: &str = match self {
+            Self::Count(_) => &format!("name 1 to {MAX_LAYERS} prefixes"),
+            Self::Nested { .. } => "use prefixes side by side, such as \"/shop/prod/\" and \"/shop/base/\"",
+            Self::Prefix(error) => error.hint(),
+        };
+        hint.to_owned()
+    }
 }
 
 /// The prefixes that a reader tries in order. Writes go to the first.

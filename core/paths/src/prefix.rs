@@ -69,10 +69,7 @@ pub fn with_trailing_slash(prefix: &str) -> String {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PrefixError {
     /// It is an address, which is not quoted, because it may contain a password.
-    #[error(
-        "the prefix is the address of a server; pass that as the endpoints (in PHP, new Cfgstore\\Client(endpoints: ...)), \
-         and a folder such as \"/shop/\" as the prefix"
-    )]
+    #[error("the prefix is the address of a server; {hint}", hint = self.hint())]
     Address,
     /// It ends inside a word.
     #[error("the prefix {0:?} is not a folder; end it with a slash: {folder:?}", folder = format!("{}/", .0))]
@@ -80,6 +77,19 @@ pub enum PrefixError {
     /// It ends inside a word, and may contain a password.
     #[error("the prefix is not a folder; end it with a slash")]
     OpenEndedWithLogin,
+}
+
+impl PrefixError {
+    /// Returns the advice with which the message ends, or nothing.
+    pub fn hint(&self) -> &'static str {
+        match self {
+            Self::Address => {
+                "pass that as the endpoints (in PHP, new Cfgstore\\Client(endpoints: ...)), and a folder \
+                 such as \"/shop/\" as the prefix"
+            }
+            _ => "",
+        }
+    }
 }
 
 /// Fails unless a text can be the prefix or a layer of a client. With `/shop/prod`, a client would look for `limit` in

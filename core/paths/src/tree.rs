@@ -12,8 +12,13 @@ pub const MAX_PARTS: usize = 64;
 
 /// A key has more than [`MAX_PARTS`] parts.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("key {0:?} has more than {MAX_PARTS} parts between slashes; read it without a tree")]
+#[error("key {0:?} has more than {MAX_PARTS} parts between slashes; {hint}", hint = Self::HINT)]
 pub struct TooManyParts(pub String);
+
+impl TooManyParts {
+    /// The advice with which the message ends.
+    pub const HINT: &str = "read it without a tree";
+}
 
 /// Returns the parts of a key that are not empty.
 fn split_key(key: &[u8]) -> impl Iterator<Item = &[u8]> {

@@ -125,14 +125,10 @@ impl FromStr for Target {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum StepError {
     /// A step cannot be read.
-    #[error(
-        "\"{0}\" is not a step; use a percentage from 0.0001% to 100%, users:PERCENT, label:NAME=VALUE or hosts:PERCENT"
-    )]
+    #[error("\"{0}\" is not a step; {hint}", hint = self.hint())]
     Syntax(String),
     /// A label cannot be read.
-    #[error(
-        "\"{0}\" is not a label; use NAME=VALUE, each of 1 to {MAX_LABEL_BYTES} letters, digits, dots, hyphens and underscores"
-    )]
+    #[error("\"{0}\" is not a label; {hint}", hint = self.hint())]
     Label(String),
     /// There are no steps, or too many.
     #[error("a release has 1 to {MAX_STEPS} steps")]
@@ -142,6 +138,23 @@ pub enum StepError {
         "the step {1} cannot follow {0}; each percentage must be larger than the earlier ones, and nothing follows 100%"
     )]
     Order(Target, Target),
+}
+
+impl StepError {
+    /// Returns the advice with which the message ends, or nothing.
+    pub fn hint(&self) -> String {
+        let hint: &str = match self {
+            Self::Syntax(_) => {
+                "use a percentage from 0.0001% to 100%, users:PERCENT, label:NAME=VALUE or hosts:PERCENT"
+            }
+            Self::Label(_) => &format!(
+                "use NAME=VALUE, each of 1 to {MAX_LABEL_BYTES} letters, digits, dots, hyphens and \
+                 underscores"
+            ),
+            _ => "",
+        };
+        hint.to_owned()
+    }
 }
 
 /// Returns the beginning of a text, in a form that is safe to quote in an error.

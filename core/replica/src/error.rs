@@ -370,7 +370,8 @@ pub enum ProposeError {
     NoSpace,
     /// The command needs a feature that another member lacks. Nothing was written.
     #[error(
-        "member {member_id:016x} runs a version of cfgstore without this feature; upgrade all members first"
+        "member {member_id:016x} runs a version of cfgstore without this feature; {hint}",
+        hint = self.hint()
     )]
     MemberTooOld {
         /// The member.
@@ -380,7 +381,8 @@ pub enum ProposeError {
     /// Nothing was written.
     #[error(
         "all members must confirm their version before this feature is first used, but member \
-         {member_id:016x} does not respond; start it or remove it"
+         {member_id:016x} does not respond; {hint}",
+        hint = self.hint()
     )]
     MemberVersionUnknown {
         /// The member.
@@ -388,8 +390,8 @@ pub enum ProposeError {
     },
     /// A client's key is in a folder that the server has to take over, and cannot be moved. Nothing was written.
     #[error(
-        "only cfgstore may write in the folder of the key {key}, but cannot move that key ({reason}); save its \
-         value and delete it, and writes resume"
+        "only cfgstore may write in the folder of the key {key}, but cannot move that key ({reason}); {hint}",
+        hint = self.hint()
     )]
     KeyNotMoved {
         /// The key, or the start of a long one, with escapes.
@@ -415,6 +417,16 @@ pub enum ProposeError {
 }
 
 impl ProposeError {
+    /// Returns the advice with which the message ends, or nothing.
+    pub fn hint(&self) -> &'static str {
+        match self {
+            Self::MemberTooOld { .. } => "upgrade all members first",
+            Self::MemberVersionUnknown { .. } => "start it or remove it",
+            Self::KeyNotMoved { .. } => "save its value and delete it, and writes resume",
+            _ => "",
+        }
+    }
+
     /// Returns whether the command may have been applied, or may be applied later, despite this error.
     pub fn maybe_committed(&self) -> bool {
         matches!(self, Self::Unavailable { .. } | Self::Timeout { .. })

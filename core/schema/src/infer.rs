@@ -20,13 +20,23 @@ pub enum InferError {
     #[error("a schema can check only JSON, and the value is not valid JSON: {0}")]
     NotJson(String),
     /// A schema would reveal the names in the value, and reject its encrypted form.
-    #[error(
-        "the value is an encrypted secret, which the server cannot check; to require encryption, use `cfgctl schema bind --sealed`"
-    )]
+    #[error("the value is an encrypted secret, which the server cannot check; {hint}", hint = self.hint())]
     Sealed,
     /// The inferred schema exceeds a limit.
-    #[error("the value has too many different fields; split it, or write a schema by hand ({0})")]
+    #[error("the value has too many different fields; {hint}", hint = self.hint())]
     TooLarge(SchemaError),
+}
+
+impl InferError {
+    /// Returns the advice with which the message ends, or nothing.
+    pub fn hint(&self) -> String {
+        let hint: &str = match self {
+            Self::Sealed => "to require encryption, use `cfgctl schema bind --sealed`",
+            Self::TooLarge(error) => &format!("split it, or write a schema by hand ({error})"),
+            _ => "",
+        };
+        hint.to_owned()
+    }
 }
 
 /// Returns a schema that accepts `value` and checks the types of its parts. It contains names, but no values.

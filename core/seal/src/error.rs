@@ -5,8 +5,8 @@
 pub enum SealError {
     /// The keyring has no key with the id that the value was sealed with.
     #[error(
-        "the value of {key} is sealed with key {id:?}, which this keyring does not have: add that key to the keyring, or have \
-         the value sealed again with one that it has (cfgctl keys reseal)"
+        "the value of {key} is sealed with key {id:?}, which this keyring does not have: {hint}",
+        hint = self.hint()
     )]
     MissingKey {
         /// The stored key.
@@ -16,8 +16,9 @@ pub enum SealError {
     },
     /// Authentication failed.
     #[error(
-        "the value of {key} does not open with key {id:?}: it was altered, or moved here from another key, or the keyring's {id:?} \
-         differs from the key that sealed it; put the value again, or restore it from the history"
+        "the value of {key} does not open with key {id:?}: it was altered, or moved here from another key, \
+         or the keyring's {id:?} differs from the key that sealed it; {hint}",
+        hint = self.hint()
     )]
     WrongKeyOrDamaged {
         /// The stored key.
@@ -26,13 +27,13 @@ pub enum SealError {
         id: String,
     },
     /// The envelope is truncated.
-    #[error("the sealed value of {key} is truncated; put it again, or restore it from the history")]
+    #[error("the sealed value of {key} is truncated; {hint}", hint = self.hint())]
     Truncated {
         /// The stored key.
         key: String,
     },
     /// The envelope is malformed.
-    #[error("the sealed value of {key} is damaged: {problem}; put it again, or restore it from the history")]
+    #[error("the sealed value of {key} is damaged: {problem}; {hint}", hint = self.hint())]
     Malformed {
         /// The stored key.
         key: String,
@@ -41,7 +42,9 @@ pub enum SealError {
     },
     /// The envelope has an unknown format version.
     #[error(
-        "the value of {key} is sealed in format {version:?}, which this version of cfgstore does not know; use a newer one"
+        "the value of {key} is sealed in format {version:?}, which this version of cfgstore does not know; \
+         {hint}",
+        hint = self.hint()
     )]
     UnknownFormat {
         /// The stored key.
@@ -59,9 +62,7 @@ pub enum SealError {
         key: String,
     },
     /// A client without a keyring was asked for the content of a sealed value.
-    #[error(
-        "the value of {key} is sealed, and this client has no keyring; set cfgstore.keyring in PHP, --keyring for cfgctl, or the option keyring"
-    )]
+    #[error("the value of {key} is sealed, and this client has no keyring; {hint}", hint = self.hint())]
     KeyringNotSet {
         /// The key.
         key: String,
@@ -80,6 +81,27 @@ pub enum SealError {
         /// The stored key.
         key: String,
     },
+}
+
+impl SealError {
+    /// Returns the advice with which the message ends, or nothing.
+    pub fn hint(&self) -> String {
+        let hint: &str = match self {
+            Self::MissingKey { .. } => {
+                "add that key to the keyring, or have the value sealed again with one that it has (cfgctl \
+                 keys reseal)"
+            }
+            Self::WrongKeyOrDamaged { .. } => "put the value again, or restore it from the history",
+            Self::Truncated { .. } | Self::Malformed { .. } => "put it again, or restore it from the history",
+            Self::UnknownFormat { .. } => "use a newer one",
+            Self::KeyringNotSet { .. } => {
+                "set cfgstore.keyring in PHP, --keyring for cfgctl, or the option keyring"
+            }
+            Self::NoKeyring { problem, .. } => &problem.hint(),
+            _ => "",
+        };
+        hint.to_owned()
+    }
 }
 
 /// A keyring could not be loaded.
@@ -103,9 +125,9 @@ pub enum KeyringError {
     },
     /// The file is accessible to all users.
     #[error(
-        "the keyring {location} has mode {mode:04o}, so that every user of this host may use it, and is refused: chmod 0600 it, or 0640 \
-         if its group needs to read it; if others may have read it, rotate its keys. In a container, pass it as env:NAME; or, {}",
-        cfgstore_os::container::secret_advice()
+        "the keyring {location} has mode {mode:04o}, so that every user of this host may use it, and is \
+         refused: {hint}",
+        hint = self.hint()
     )]
     Exposed {
         /// The keyring's source.
@@ -132,6 +154,19 @@ pub enum KeyringError {
 }
 
 impl KeyringError {
+    /// Returns the advice with which the message ends, or nothing.
+    pub fn hint(&self) -> String {
+        let hint: &str = match self {
+            Self::Exposed { .. } => &format!(
+                "chmod 0600 it, or 0640 if its group needs to read it; if others may have read it, rotate \
+                 its keys. In a container, pass it as env:NAME; or, {}",
+                cfgstore_os::container::secret_advice()
+            ),
+            _ => "",
+        };
+        hint.to_owned()
+    }
+
     /// Returns whether the error is caused by unsafe file permissions.
     pub fn is_denied(&self) -> bool {
         matches!(self, KeyringError::Exposed { .. })

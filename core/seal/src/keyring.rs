@@ -5,6 +5,7 @@ use std::fmt;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use cfgstore_common::Reason;
 use chacha20poly1305::aead::AeadInOut;
 use chacha20poly1305::{KeyInit, XChaCha20Poly1305};
 use zeroize::Zeroizing;
@@ -98,16 +99,22 @@ impl Keyring {
     ///
     /// # Errors
     /// Fails if the id is invalid or already used, or if the keyring is full.
-    pub fn add(&mut self, id: &str) -> Result<(), String> {
+    pub fn add(&mut self, id: &str) -> Result<(), Reason> {
         if !is_id(id) {
-            return Err(format!("{id:?} is not a valid key id: {ID_FORM}"));
+            return Err(format!("{id:?} is not a valid key id: {ID_FORM}").into());
         }
         if self.keys.contains_key(id) {
-            return Err(format!("it has a key {id:?} already; choose another id"));
+            return Err(Reason::with_hint(
+                format!("it has a key {id:?} already"),
+                "; ",
+                "choose another id",
+            ));
         }
         if self.keys.len() == MAX_KEYS {
-            return Err(format!(
-                "it holds {MAX_KEYS} keys, which is the limit; drop one that seals no value (cfgctl keys drop)"
+            return Err(Reason::with_hint(
+                format!("it holds {MAX_KEYS} keys, which is the limit"),
+                "; ",
+                "drop one that seals no value (cfgctl keys drop)",
             ));
         }
         let secret = Secret::generate()
@@ -147,13 +154,17 @@ impl Keyring {
     ///
     /// # Errors
     /// Fails if the key does not exist or is the primary key.
-    pub fn drop_key(&mut self, id: &str) -> Result<(), String> {
+    pub fn drop_key(&mut self, id: &str) -> Result<(), Reason> {
         if id == self.primary {
-            return Err(format!("{id:?} is its primary key, which seals; rotate first"));
+            return Err(Reason::with_hint(
+                format!("{id:?} is its primary key, which seals"),
+                "; ",
+                "rotate first",
+            ));
         }
         match self.keys.remove(id) {
             Some(_) => Ok(()),
-            None => Err(format!("it has no key {id:?}")),
+            None => Err(format!("it has no key {id:?}").into()),
         }
     }
 

@@ -40,15 +40,17 @@ pub fn of_command(error: CommandError) -> Status {
             "etcdserver: mvcc: required revision is a future revision",
         ),
         // These errors have no equivalent in etcd.
-        E::TooManyKeys { .. } => return cfgstore_error(Code::ResourceExhausted, &error),
+        E::TooManyKeys { .. } => return with_hint(Code::ResourceExhausted, &error),
         E::NotKept { .. } => {
             return ErrorCode::HistoryPruned.attach(cfgstore_error(Code::OutOfRange, &error));
         }
-        E::Redacted { .. } => return about_keys(&error),
+        E::Redacted { .. } => return with_hint(Code::FailedPrecondition, &error),
         E::SchemaViolation { report } => return violations::status_from_report(report),
-        E::SchemasChanged { .. } | E::ValuesChanged => return contention(error),
+        E::SchemasChanged { .. } | E::ValuesChanged => {
+            return contention(Message::ending_in(&error, error.hint()));
+        }
         E::RuleNotFound { .. } => return cfgstore_error(Code::NotFound, &error),
-        E::TooManyRules { .. } => return cfgstore_error(Code::ResourceExhausted, &error),
+        E::TooManyRules { .. } => return with_hint(Code::ResourceExhausted, &error),
         E::NothingToValidate => return cfgstore_error(Code::Internal, &error),
         E::Protected(ref cause) => {
             let code = match cause {
@@ -58,20 +60,15 @@ pub fn of_command(error: CommandError) -> Status {
                 ProtectionError::NotReleased(_) => ErrorCode::ReleaseRequired,
                 ProtectionError::Frozen { release, .. } => ErrorCode::KeyFrozen(*release),
             };
-            return code.attach(about_keys(&error));
+            return code.attach(with_hint(Code::FailedPrecondition, &error));
         }
         E::CannotProtect { .. } | E::CannotFreeze { .. } => {
-            return ErrorCode::KeyExpires.attach(about_keys(&error));
+            return ErrorCode::KeyExpires.attach(with_hint(Code::FailedPrecondition, &error));
         }
         E::Tree(_) | E::Import { .. } | E::ServerKeys { .. } => {
-            return cfgstore_error(Code::FailedPrecondition, &error);
+            return with_hint(Code::FailedPrecondition, &error);
         }
-        E::Variable(_) => {
-            return refusal(
-                Code::InvalidArgument,
-                Message::ending_in(&error.to_string(), error.hint()),
-            );
-        }
+        E::Variable(_) => return with_hint(Code::InvalidArgument, &error),
         E::Auth(error) => return of_auth(error),
         E::NoSpace => return no_space(),
         E::Corrupt => (Code::DataLoss, EtcdError::Corrupt.text()),
@@ -130,14 +127,18 @@ pub fn refusal(code: Code, message: impl Into<Message>) -> Status {
     cause!("cfgstore").because(message).into_status(code)
 }
 
-fn about_keys(error: &CommandError) -> Status {
-    let message = Message::ending_in(&error.to_string(), error.hint());
-    refusal(Code::FailedPrecondition, message)
+/// Returns the refusal of an invalid request, which etcd does not have.
+pub fn invalid(message: impl Into<Message>) -> Status {
+    refusal(Code::InvalidArgument, message)
+}
+
+fn with_hint(code: Code, error: &CommandError) -> Status {
+    refusal(code, Message::ending_in(error, error.hint()))
 }
 
 /// Returns the error for a request that had no effect because of concurrent writes.
-pub fn contention(reason: impl std::fmt::Display) -> Status {
-    ErrorCode::Contention.attach(cfgstore_error(Code::Aborted, &reason))
+pub fn contention(reason: impl Into<Message>) -> Status {
+    ErrorCode::Contention.attach(refusal(Code::Aborted, reason))
 }
 
 /// Returns the refusal of a write whose keys have changed after `revision`.
@@ -157,7 +158,7 @@ pub fn of_propose(error: ProposeError) -> Status {
         E::FollowerFull => ErrorCode::MemberStalled.attach(no_space()),
         E::Stalled(_) => stalled(),
         E::MemberTooOld { .. } | E::MemberVersionUnknown { .. } | E::KeyNotMoved { .. } => {
-            cfgstore_error(Code::FailedPrecondition, &error)
+            refusal(Code::FailedPrecondition, Message::ending_in(&error, error.hint()))
         }
         E::ShuttingDown => stopped(),
         E::Timeout { .. } => timed_out(),
@@ -331,28 +332,46 @@ pub fn auth_not_enabled() -> Status {
 pub enum ClosedReason {
     /// The member runs with `--secure`.
     #[error(
-        "authentication is off, so this member, which runs with --secure, serves only its unix socket: run \
-         `cfgctl auth init` on a member's host"
+        "authentication is off, so this member, which runs with --secure, serves only its unix socket: \
+         {hint}",
+        hint = self.hint()
     )]
     Secure,
     /// A local process could avoid its access rule by using the port.
     #[error(
-        "authentication is off and this host has access rules, so its ports serve no anonymous client: use its unix \
-         socket, or run `cfgctl auth init` on a member's host"
+        "authentication is off and this host has access rules, so its ports serve no anonymous client: \
+         {hint}",
+        hint = self.hint()
     )]
     AccessRules,
     /// Other machines can reach the port.
     #[error(
-        "authentication is off, so the ports that other machines can reach are locked: start cfgstored with \
-         --allow-anonymous or ETCD_ALLOW_ANONYMOUS=true to serve everybody without a login, or run \
-         `cfgctl auth init` on a member's host"
+        "authentication is off, so the ports that other machines can reach are locked: {hint}",
+        hint = self.hint()
     )]
     BeyondLoopback,
 }
 
+impl ClosedReason {
+    /// Returns the advice with which the message ends, or nothing.
+    pub fn hint(&self) -> &'static str {
+        match self {
+            Self::Secure => "run `cfgctl auth init` on a member's host",
+            Self::AccessRules => "use its unix socket, or run `cfgctl auth init` on a member's host",
+            Self::BeyondLoopback => {
+                "start cfgstored with --allow-anonymous or ETCD_ALLOW_ANONYMOUS=true to serve everybody \
+                 without a login, or run `cfgctl auth init` on a member's host"
+            }
+        }
+    }
+}
+
 /// With the code for a missing permission, agents would empty their mirrors, and some would exit.
 pub fn closed(reason: ClosedReason) -> Status {
-    ErrorCode::AuthDisabled.attach(Status::failed_precondition(format!("cfgstore: {reason}")))
+    ErrorCode::AuthDisabled.attach(refusal(
+        Code::FailedPrecondition,
+        Message::ending_in(&reason, reason.hint()),
+    ))
 }
 
 /// Replaces "permission denied" for a caller that has only the anonymous role.
@@ -386,22 +405,22 @@ pub fn is_auth_refusal(status: &Status) -> bool {
 }
 
 /// Returns the message for an exceeded watch limit.
-pub fn too_many_watches(limit: usize) -> String {
-    format!("cfgstore: this member serves {limit} watches, the most allowed; use another member")
+pub fn too_many_watches(limit: usize) -> Message {
+    cause!("cfgstore: this member serves {limit} watches, the most allowed").hint("use another member")
 }
 
 /// The code is `Unavailable`, so that clients retry the read.
 pub fn too_many_large_responses() -> Status {
-    Status::unavailable(
-        "cfgstore: too many large responses are waiting to be read; retry, request fewer keys at a time, or use RangeStream",
-    )
+    cause!("cfgstore: too many large responses are waiting to be read")
+        .hint("retry, request fewer keys at a time, or use RangeStream")
+        .into_status(Code::Unavailable)
 }
 
 /// The code is `Unavailable`, so that etcd clients resume a watch where it stopped.
 pub fn read_too_slowly() -> Status {
-    Status::unavailable(
-        "cfgstore: the client read this response too slowly, so it was dropped; retry the request",
-    )
+    cause!("cfgstore: the client read this response too slowly, so it was dropped")
+        .hint("retry the request")
+        .into_status(Code::Unavailable)
 }
 
 /// Returns etcd's error for a call beyond a limit on load.

@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::sync::Arc;
 
+use cfgstore_client::cause;
 use cfgstore_gateway::metadata_of;
 use cfgstore_host::grpc::Channel;
 use cfgstore_host::http::gateway::{LOGIN_PATHS, has_credentials};
@@ -16,9 +17,9 @@ use cfgstore_server_base::metrics::Metrics;
 use cfgstore_server_base::stop::Stop;
 use cfgstore_server_base::workers::Workers;
 use futures_util::future::BoxFuture;
-use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::{Response, request};
+use tonic::{Code, Status};
 
 use crate::context::Context;
 use crate::{admission, health, rpc};
@@ -70,7 +71,9 @@ impl Context {
     /// would admit anonymous clients to some calls, and would refuse a watch only after its stream has begun.
     pub async fn admit_user(&self, channel: &Channel, head: &mut request::Parts) -> Result<(), Status> {
         if !has_credentials(head) {
-            return Err(Status::unauthenticated("the request has no token: log in"));
+            return Err(cause!("the request has no token")
+                .hint_after(": ", "log in")
+                .into_status(Code::Unauthenticated));
         }
         if !LOGIN_PATHS.contains(&head.uri.path()) {
             // The token is checked as if for a call that every user may make.

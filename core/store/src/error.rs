@@ -67,7 +67,8 @@ pub enum CommandError {
     },
     /// The branches of a transaction together exceed [`MAX_TXN_KEYS`](crate::MAX_TXN_KEYS).
     #[error(
-        "the comparisons and ranges of the transaction cover more than {limit} keys together; use fewer or narrower ranges"
+        "the comparisons and ranges of the transaction cover more than {limit} keys together; {hint}",
+        hint = self.hint()
     )]
     TooManyKeys {
         /// The maximum.
@@ -139,7 +140,7 @@ pub enum CommandError {
         report: Bytes,
     },
     /// The affected keys changed after the command was planned and validated. Plan and propose it again.
-    #[error("the values have changed meanwhile; try again")]
+    #[error("the values have changed meanwhile; {hint}", hint = self.hint())]
     ValuesChanged,
     /// The schema, retention rule or notification rule does not exist.
     #[error("there is no {kind} {name:?}")]
@@ -150,7 +151,7 @@ pub enum CommandError {
         name: String,
     },
     /// The number or size of rules would exceed a limit.
-    #[error("the limit of {limit} {kind} would be exceeded; remove some first")]
+    #[error("the limit of {limit} {kind} would be exceeded; {hint}", hint = self.hint())]
     TooManyRules {
         /// The quantity that is limited.
         kind: &'static str,
@@ -165,10 +166,7 @@ pub enum CommandError {
     #[error("the transaction writes; it has to be proposed as a command")]
     NotReadOnly,
     /// A client's write is aimed at keys that only the server writes, or the server gave such a key a lease.
-    #[error(
-        "only the server writes the keys below {}; keep your own keys outside /_cfgstore/",
-        prefix.escape_ascii()
-    )]
+    #[error("only the server writes the keys below {}; {hint}", prefix.escape_ascii(), hint = self.hint())]
     ServerKeys {
         /// The prefix of their namespace.
         prefix: &'static [u8],
@@ -222,6 +220,11 @@ impl CommandError {
             Self::CannotProtect { .. } => "move it, or choose a longer prefix",
             Self::Redacted { .. } => "write a new value, and restore any other keys separately",
             Self::CannotFreeze { .. } => "publish the change set instead",
+            Self::TooManyKeys { .. } => "use fewer or narrower ranges",
+            Self::ValuesChanged => "try again",
+            Self::TooManyRules { .. } => "remove some first",
+            Self::ServerKeys { .. } => "keep your own keys outside /_cfgstore/",
+            Self::Tree(error) | Self::Import { error, .. } => error.hint(),
             _ => "",
         }
     }

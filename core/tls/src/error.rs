@@ -38,6 +38,8 @@ impl SettingsError {
 #[error("{reason}")]
 pub struct HandshakeError {
     reason: String,
+    /// The advice with which the message ends, or nothing.
+    pub hint: &'static str,
     /// Whether the other side's certificate has expired.
     pub is_expired: bool,
 }
@@ -46,13 +48,21 @@ impl HandshakeError {
     pub(crate) fn new(reason: String) -> HandshakeError {
         HandshakeError {
             reason,
+            hint: "",
             is_expired: false,
+        }
+    }
+
+    fn with_hint(cause: impl Display, hint: &'static str) -> HandshakeError {
+        HandshakeError {
+            hint,
+            ..HandshakeError::new(format!("{cause}: {hint}"))
         }
     }
 
     /// Returns the error of a client that has sent plain text to a TLS port.
     pub fn tls_required() -> HandshakeError {
-        HandshakeError::new("the server requires TLS: use https:// in its URL".to_owned())
+        HandshakeError::with_hint("the server requires TLS", "use https:// in its URL")
     }
 
     /// Finds a refusal in `error` or its sources. Returns `None` for other failures, such as a lost
@@ -64,14 +74,17 @@ impl HandshakeError {
         if let Some(found) = error.downcast_ref::<HandshakeError>() {
             return Some(found.clone());
         }
-        if let Some(reason) = error.downcast_ref().and_then(explain) {
+        if let Some(explained) = error.downcast_ref().and_then(explain) {
             let is_expired = matches!(
                 error.downcast_ref(),
                 Some(rustls::Error::InvalidCertificate(
                     CertificateError::Expired | CertificateError::ExpiredContext { .. }
                 ))
             );
-            return Some(HandshakeError { reason, is_expired });
+            return Some(HandshakeError {
+                is_expired,
+                ..explained
+            });
         }
         // `io::Error::source` skips the error that it wraps.
         let inner = match error.downcast_ref::<io::Error>() {
@@ -103,73 +116,76 @@ pub(crate) fn explained(error: io::Error) -> io::Error {
     HandshakeError::find(&error).map_or(error, io::Error::from)
 }
 
-fn explain(error: &rustls::Error) -> Option<String> {
-    Some(match error {
-        rustls::Error::InvalidCertificate(error) => explain_certificate(error),
+fn explain(error: &rustls::Error) -> Option<HandshakeError> {
+    let reason = match error {
+        rustls::Error::InvalidCertificate(error) => return Some(explain_certificate(error)),
         rustls::Error::NoCertificatesPresented => "the client did not present a certificate".to_owned(),
         rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
-            "the other side does not use TLS: check whether the URL must start with http:// or https://"
-                .to_owned()
+            let hint = "check whether the URL must start with http:// or https://";
+            return Some(HandshakeError::with_hint("the other side does not use TLS", hint));
         }
         rustls::Error::PeerIncompatible(detail) => {
             format!("the two sides have no TLS version or algorithm in common ({detail:?})")
         }
         _ => return None,
-    })
+    };
+    Some(HandshakeError::new(reason))
 }
 
-pub(crate) fn explain_certificate(error: &CertificateError) -> String {
-    let reason = match error {
+pub(crate) fn explain_certificate(error: &CertificateError) -> HandshakeError {
+    let plain = |reason: &str| HandshakeError::new(reason.to_owned());
+    match error {
         // The first words are etcd's, in both directions.
         error if *error == NAME_NOT_ALLOWED => {
-            "client certificate authentication failed: the certificate has none of the allowed names"
+            plain("client certificate authentication failed: the certificate has none of the allowed names")
         }
-        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "the certificate is signed by an unknown authority: check the CA file"
-        }
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => HandshakeError::with_hint(
+            "the certificate is signed by an unknown authority",
+            "check the CA file",
+        ),
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "the certificate has expired: renew it"
+            HandshakeError::with_hint("the certificate has expired", "renew it")
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "the certificate is not valid yet: check the clocks"
+            HandshakeError::with_hint("the certificate is not valid yet", "check the clocks")
         }
-        CertificateError::Revoked => "the certificate is revoked",
-        CertificateError::NotValidForNameContext { .. } => {
-            return format!("{error}: connect by a name in the certificate, or set the server name");
-        }
-        error => return format!("the certificate is invalid: {error}"),
-    };
-    reason.to_owned()
+        CertificateError::Revoked => plain("the certificate is revoked"),
+        CertificateError::NotValidForNameContext { .. } => HandshakeError::with_hint(
+            error,
+            "connect by a name in the certificate, or set the server name",
+        ),
+        error => plain(&format!("the certificate is invalid: {error}")),
+    }
 }
 
 /// Describes an alert with the words that etcd logs for it, so that existing log searches keep working.
 fn explain_alert(name: &str) -> Option<HandshakeError> {
     const REFUSED: &str = "the other side refused our certificate, and its log has the reason";
-    let (alert, advice) = match name {
-        "CertificateRequired" => ("certificate required", "set a client certificate and its key"),
-        "CertificateExpired" => ("expired certificate", "renew our certificate"),
-        "CertificateRevoked" => (
+    let cause = |alert| format!("remote error: tls: {alert}");
+    let advised = |alert, hint| HandshakeError::with_hint(cause(alert), hint);
+    let explained = |alert, reason| HandshakeError::new(format!("{}: {reason}", cause(alert)));
+    Some(match name {
+        "CertificateRequired" => advised("certificate required", "set a client certificate and its key"),
+        "CertificateExpired" => advised("expired certificate", "renew our certificate"),
+        "CertificateRevoked" => advised(
             "revoked certificate",
             "get a new certificate; a host that was removed from its cluster must join again",
         ),
-        "UnknownCA" => (
+        "UnknownCA" => explained(
             "unknown certificate authority",
             "the other side does not trust the issuer of our certificate",
         ),
-        "BadCertificate" => ("bad certificate", REFUSED),
-        "CertificateUnknown" => ("unknown certificate", REFUSED),
-        "UnsupportedCertificate" => ("unsupported certificate", REFUSED),
-        "DecryptError" => ("error decrypting message", REFUSED),
-        "AccessDenied" => ("access denied", REFUSED),
-        "ProtocolVersion" => ("protocol version not supported", "allow a common TLS version"),
-        "NoApplicationProtocol" => ("no application protocol", "this port does not serve gRPC"),
-        "HandshakeFailure" => (
+        "BadCertificate" => explained("bad certificate", REFUSED),
+        "CertificateUnknown" => explained("unknown certificate", REFUSED),
+        "UnsupportedCertificate" => explained("unsupported certificate", REFUSED),
+        "DecryptError" => explained("error decrypting message", REFUSED),
+        "AccessDenied" => explained("access denied", REFUSED),
+        "ProtocolVersion" => explained("protocol version not supported", "allow a common TLS version"),
+        "NoApplicationProtocol" => explained("no application protocol", "this port does not serve gRPC"),
+        "HandshakeFailure" => advised(
             "handshake failure",
             "check the cipher suites and the client certificate",
         ),
         _ => return None,
-    };
-    Some(HandshakeError::new(format!(
-        "remote error: tls: {alert}: {advice}"
-    )))
+    })
 }

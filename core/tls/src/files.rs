@@ -67,7 +67,7 @@ impl KeyFiles {
         }
         let pair = pair(&self.cert_file, chain, &self.key_file, pem[1].as_bytes())?;
         let refuse = |reason| SettingsError::file(&self.cert_file, reason);
-        let invalid = |error| refuse(explain_certificate(&error));
+        let invalid = |error| refuse(explain_certificate(&error).to_string());
         let own = Certificate::parse(&pair.cert[0]).map_err(invalid)?;
         own.check_time_and_purpose(Side::Server, UnixTime::now())
             .map_err(invalid)?;

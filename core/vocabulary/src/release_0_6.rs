@@ -47,6 +47,11 @@ pub fn code_of_error(status: &Status) -> Option<ErrorCode> {
     None
 }
 
+/// Returns whether an error that an agent passes on has a client's general advice already.
+pub fn repeats_advice(message: &str, advice: &str) -> bool {
+    message.ends_with(advice)
+}
+
 pub(crate) fn detail_of_error(status: &Status) -> Option<&'static str> {
     let is_changed = ErrorCode::from_metadata(status.metadata()) == Some(ErrorCode::KeyChanged);
     if is_changed && status.message().ends_with(IMPORT_CONFLICT_HINT) {

@@ -31,13 +31,13 @@ pub fn startup() {
 }
 
 /// Reports the variables of `cfgstore.env` that a request does not get.
-pub fn log_skipped_document_variables(problems: &[String]) -> Result {
+pub fn log_skipped_document_variables(problems: &[impl std::fmt::Display]) -> Result {
     let line = |problem| format!("cfgstore.env leaves out a variable: {problem}");
     log_hourly(&Vec::from_iter(problems.iter().map(line)))
 }
 
 /// Reports the variables that a request does not get from its *link*, which gives stored variables to a directory.
-pub fn log_skipped_link_variables(link: &Link, problems: &[String]) -> Result {
+pub fn log_skipped_link_variables(link: &Link, problems: &[impl std::fmt::Display]) -> Result {
     let line = |problem| {
         log_line(
             &format!("{} leaves out a variable: {problem}", link.environment()),

@@ -98,7 +98,7 @@ async fn fetch_overview(connection: &Connection) -> Result<StoreOverview, Failur
     let options = clients::client_options(connection, autostart)?;
     if !matches!(options.address, Address::Embedded | Address::Unix(_)) {
         return Err(Failure::invalid(
-            "the backups are on the members; name a file, or run this on one",
+            cause!("the backups are on the members").hint("name a file, or run this on one"),
         ));
     }
     let backup_dir = default_dir(host_paths(connection)?.data_dir());

@@ -436,7 +436,7 @@ async fn show(client: &Client, id: i64, reveal: bool, output: &mut Output) -> Re
     // A managed secret is an environment variable that the server decrypts, so --reveal needs no keyring for it.
     let stored = client.as_stored().change_set(id).await;
     if reveal && client.options().keyring.is_none() && !stored.as_ref().is_ok_and(has_managed_secret) {
-        return Err(Failure::invalid(wording::REVEAL_NEEDS_KEYRING.to_owned()));
+        return Err(Failure::invalid(wording::reveal_needs_keyring()));
     }
 
     // The warnings are about the values as they are stored.

@@ -5,7 +5,8 @@ mod proposals;
 mod values;
 
 use cfgstore_client::seal::{Keyring, Pattern, Source};
-use cfgstore_client::{Error, ErrorKind, cause};
+use cfgstore_client::{Error, ErrorKind, Message, cause};
+use cfgstore_common::Reason;
 use serde_json::json;
 
 use crate::arguments::{Connection, KeyringCommand, NOT_THE_KEYRING};
@@ -33,7 +34,8 @@ pub async fn run(
     }
     let Some(source) = keyring_source(connection)? else {
         let failure = Failure::invalid(
-            "no keyring is configured: use --keyring FILE, or set $CFGSTORE_KEYRING".to_owned(),
+            cause!("no keyring is configured")
+                .hint_after(": ", "use --keyring FILE, or set $CFGSTORE_KEYRING"),
         );
         return Err(match command {
             KeyringCommand::List => failure.with_hint(NOT_THE_KEYRING),
@@ -77,7 +79,9 @@ pub async fn run(
 }
 
 fn parse_patterns(texts: &[String]) -> Result<Vec<Pattern>, Failure> {
-    let parse = |text: &String| Pattern::parse(text).map_err(|error| Failure::invalid(error.to_string()));
+    let parse = |text: &String| {
+        Pattern::parse(text).map_err(|error| Failure::invalid(Message::ending_in(&error, error.hint())))
+    };
     texts.iter().map(parse).collect()
 }
 
@@ -158,10 +162,9 @@ async fn reseal_all(
     }
     output.print(text, counts)?;
     if done.left > 0 {
-        return Err(Failure::new(&format!(
-            "{} values could not be resealed; see the errors above",
-            done.left
-        )));
+        return Err(Failure::internal(
+            cause!("{} values could not be resealed", done.left).hint("see the errors above"),
+        ));
     }
     if done.exposed > 0 {
         let message = cause!("the values are sealed, but only the root role may redact their plaintext");
@@ -260,9 +263,11 @@ async fn list(
     Ok(())
 }
 
-fn check_change(source: &Source, change: Result<(), String>) -> Result<(), Failure> {
-    change
-        .map_err(|problem| Failure::invalid(cause!("the keyring {source} was not changed").because(problem)))
+fn check_change(source: &Source, change: Result<(), impl Into<Reason>>) -> Result<(), Failure> {
+    change.map_err(Into::into).map_err(|reason: Reason| {
+        let reason = Message::ending_in(&reason, reason.hint());
+        Failure::invalid(cause!("the keyring {source} was not changed").because(reason))
+    })
 }
 
 /// Returns today's date, with a numeric suffix if that id is in use.

@@ -11,7 +11,7 @@
 
 use std::fs;
 
-use cfgstore_client::Secret;
+use cfgstore_client::{Secret, cause};
 use cfgstore_join::{IdentityFolder, Node, check_name, enroll};
 use serde_json::json;
 
@@ -38,7 +38,7 @@ pub async fn login(token: Option<&Secret>, name: &str, output: &mut Output) -> R
     let _lock_guard = lock_login_dir(&root).await?;
     // A login may replace a context of the same cluster, but neither another cluster's nor the built-in `local`.
     if name == LOCAL_CONTEXT || (folder.has_node() && !cluster.has_issued_identity(&folder).await?) {
-        let message = format!("the context {name} belongs to another store; choose another --name");
+        let message = cause!("the context {name} belongs to another store").hint("choose another --name");
         return Err(cfgstore_client::Error::new(cfgstore_client::ErrorKind::Conflict, message).into());
     }
 

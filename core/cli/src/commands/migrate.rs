@@ -44,10 +44,10 @@ pub async fn run(connection: &Connection, migrate: &Migrate, output: &mut Output
         ));
     }
     if source.is_same_cluster(&target).await? {
-        return Err(Failure::invalid(format!(
-            "{} is a member of the target cluster: choose another cluster with --from, or with --endpoints",
-            migrate.from
-        )));
+        return Err(Failure::invalid(
+            cause!("{} is a member of the target cluster", migrate.from)
+                .hint_after(": ", "choose another cluster with --from, or with --endpoints"),
+        ));
     }
     let skipped = source.environments(&migrate.prefix).await?;
     if let Some(environment) = skipped.first().filter(|_| !migrate.skip_variables) {
@@ -61,7 +61,10 @@ pub async fn run(connection: &Connection, migrate: &Migrate, output: &mut Output
     let mut leases = Leases::new(&source, &target, migrate);
     let counts = tokio::select! {
         copied = copy(&source, &target, migrate, &skipped, &mut leases, &mut writer, output) => copied?,
-        _ = signals.next() => return Err(Failure::new("interrupted before all keys were copied; run it again with --force to continue")),
+        _ = signals.next() => {
+            let message = cause!("interrupted before all keys were copied");
+            return Err(Failure::internal(message.hint("run it again with --force to continue")));
+        }
     };
     let selected = counts.copied + counts.unchanged + counts.expired;
     if selected == 0 && skipped.is_empty() && !migrate.prefix.is_empty() && !migrate.follow {
@@ -95,10 +98,10 @@ async fn check_target_is_empty(target: &Client, prefix: &str) -> Result<(), Fail
     if keys == 0 {
         return Ok(());
     }
-    Err(Failure::invalid(format!(
-        "the target already has {keys} keys with the prefix {prefix:?}; --force overwrites them, and keeps \
-         those that the source does not have"
-    )))
+    Err(Failure::invalid(
+        cause!("the target already has {keys} keys with the prefix {prefix:?}")
+            .hint("--force overwrites them, and keeps those that the source does not have"),
+    ))
 }
 
 async fn copy(

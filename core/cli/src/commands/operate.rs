@@ -3,7 +3,7 @@
 mod endpoint;
 mod lease;
 
-use cfgstore_client::{Alarm, Client, Member, Members};
+use cfgstore_client::{Alarm, Client, Member, Members, cause};
 use serde_json::{Value, json};
 
 use crate::arguments::{AlarmCommand, Connection, MemberCommand, OperateCommand};
@@ -212,7 +212,7 @@ async fn move_leader(connection: &Connection, target: u64, output: &mut Output) 
         }
         if asked_members {
             return Err(Failure::unreachable(
-                "no reachable member is the leader; try again once one is elected".to_owned(),
+                cause!("no reachable member is the leader").hint("try again once one is elected"),
             ));
         }
         asked_members = true;

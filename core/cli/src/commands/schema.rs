@@ -5,7 +5,7 @@ use std::io::{IsTerminal, stdout};
 use std::path::Path;
 
 use cfgstore_client::paths::{Layers, path};
-use cfgstore_client::{BoundSchema, Client, MAX_SCHEMA_TEXT_BYTES, Range, Violations, cause};
+use cfgstore_client::{BoundSchema, Client, MAX_SCHEMA_TEXT_BYTES, Message, Range, Violations, cause};
 use cfgstore_common::printable;
 use cfgstore_documents::Format;
 use cfgstore_schema::{InferError, Pattern};
@@ -159,7 +159,9 @@ async fn infer(client: &Client, key: &str, output: &mut Output) -> Result<(), Fa
 }
 
 fn cannot_infer(key: &str, error: &InferError) -> Failure {
-    Failure::invalid(format!("cannot draft a schema for {key:?}: {error}"))
+    Failure::invalid(
+        cause!("cannot draft a schema for {key:?}").because(Message::ending_in(error, &error.hint())),
+    )
 }
 
 fn print_schemas(schemas: &[BoundSchema], output: &mut Output) -> Result<(), Failure> {
@@ -218,7 +220,9 @@ fn read_schema(file: &Path) -> Result<Vec<u8>, Failure> {
             .warning(&input.bytes, &schema)
             .is_some()
     {
-        return Err(input.invalid("it has no schema; write {} for one that accepts every value"));
+        return Err(
+            input.invalid(cause!("it has no schema").hint("write {} for one that accepts every value"))
+        );
     }
     Ok(schema.to_json().into_bytes())
 }

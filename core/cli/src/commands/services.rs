@@ -88,7 +88,7 @@ fn connect_to_agent(connection: &Connection, purpose: ConnectPurpose) -> Result<
         options.address = Address::Agent(members);
         options.autostart &= purpose == ConnectPurpose::Registration;
         if !options.autostart && crate::clients::has_never_run(&options) {
-            return Err(Failure::unreachable(wording::AGENT_HAS_NEVER_RUN.to_owned()));
+            return Err(Failure::unreachable(wording::agent_has_never_run()));
         }
     }
     Ok(Client::new(options)?)

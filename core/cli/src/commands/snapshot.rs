@@ -111,8 +111,8 @@ fn status(path: &Path, skip_hash_check: bool, keys: &MasterKeys, output: &mut Ou
 fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<(), Failure> {
     if restore.mark_compacted != (restore.bump_revision > 0) {
         return Err(Failure::invalid(
-            "--mark-compacted and a --bump-revision above 0 work only together: give both or neither"
-                .to_owned(),
+            cause!("--mark-compacted and a --bump-revision above 0 work only together")
+                .hint_after(": ", "give both or neither"),
         ));
     }
     check_export_folder(data_dir).map_err(io_failure("create", data_dir))?;

@@ -7,7 +7,7 @@ use std::io::{self, BufRead, IsTerminal};
 use std::pin::pin;
 use std::time::Duration;
 
-use cfgstore_client::Client;
+use cfgstore_client::{Client, Message, cause};
 use cfgstore_console::{LocalConsole, Page};
 use serde_json::json;
 use tempfile::NamedTempFile;
@@ -22,7 +22,7 @@ use crate::signals::Signals;
 const TERMINAL_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub async fn run(client: &Client, ui: &Ui, output: &mut Output) -> Result<(), Failure> {
-    let page = Page::load().map_err(|error| Failure::new(&error.to_string()))?;
+    let page = Page::load().map_err(|error| Failure::internal(Message::ending_in(&error, &error.hint())))?;
     // A wrong address or password is reported in the terminal, where it can be corrected.
     client.member_status().await?;
 
@@ -33,9 +33,9 @@ pub async fn run(client: &Client, ui: &Ui, output: &mut Output) -> Result<(), Fa
         "--port"
     };
     let failed = |error| {
-        Failure::new(&format!(
-            "cannot listen on {address}: {error}; choose another {option}"
-        ))
+        Failure::internal(
+            cause!("cannot listen on {address}: {error}").hint(format!("choose another {option}")),
+        )
     };
     let console = LocalConsole::bind(address, page, client.options())
         .await

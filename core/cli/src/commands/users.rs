@@ -153,9 +153,10 @@ pub fn check_password_options(command: &UserCommand, given: &Security) -> Result
     if given.user.is_some() || SecuritySettings::from_environment().user.is_some() {
         return Ok(());
     }
-    Err(Failure::invalid(format!(
-        "{option} is for the login with --user, and does not set a password; give the new password {remedy}"
-    )))
+    Err(Failure::invalid(
+        cause!("{option} is for the login with --user, and does not set a password")
+            .hint(format!("give the new password {remedy}")),
+    ))
 }
 
 pub async fn user(client: &Client, command: UserCommand, output: &mut Output) -> Result<(), Failure> {
@@ -324,7 +325,7 @@ fn permissions(access: Access, keys: PermissionKeys) -> Result<Vec<Permission>, 
         None if keys.from_key => permission.range_end = UNBOUNDED.into(),
         None if keys.key.is_empty() => {
             return Err(Failure::invalid(
-                "the key is empty; add --prefix to select all keys".to_owned(),
+                cause!("the key is empty").hint("add --prefix to select all keys"),
             ));
         }
         None => permission.range_end = Bytes::new(),

@@ -104,7 +104,10 @@ async fn run(copier: &mut Copier<'_>, import: &Import, output: &mut Output) -> R
                 signals.next().await;
                 stop.send_replace(true);
                 signals.next().await
-            } => return Err(Failure::new("interrupted before the copy was in sync; run the import again")),
+            } => {
+                let message = cause!("interrupted before the copy was in sync");
+                return Err(Failure::internal(message.hint("run the import again")));
+            }
         }
     } else {
         finish(copier, output).await?;
@@ -126,9 +129,9 @@ async fn scan(copier: &mut Copier<'_>, label: &'static str, output: &Output) -> 
             Ok(is_current) => return Ok(is_current),
             Err(Interruption::Failed(failure)) => return Err(failure),
             Err(Interruption::Disconnected(why)) if connections == CONNECTIONS_PER_SCAN => {
-                return Err(Failure::unreachable(format!(
-                    "{why}; check --from and the options for TLS"
-                )));
+                return Err(Failure::unreachable(
+                    cause!("{why}").hint("check --from and the options for TLS"),
+                ));
             }
             Err(Interruption::Disconnected(why)) => pause(&why).await,
         }

@@ -1,5 +1,7 @@
 //! The errors in the choice of a login.
 
+use cfgstore_client::cause;
+
 use crate::failure::Failure;
 
 /// Why no login can be chosen for a command.
@@ -14,23 +16,24 @@ pub enum ContextError<'a> {
 
 impl From<ContextError<'_>> for Failure {
     fn from(error: ContextError<'_>) -> Failure {
-        let message: &str = match error {
-            ContextError::NoHomeDirectory => "contexts need $HOME; set CFGSTORE_TOKEN instead in CI",
+        let message = match error {
+            ContextError::NoHomeDirectory => {
+                cause!("contexts need $HOME").hint("set CFGSTORE_TOKEN instead in CI")
+            }
             ContextError::UnknownContext { name } => {
-                &format!("no login is saved as {name:?}; see `cfgctl context list` and `context use`")
+                cause!("no login is saved as {name:?}").hint("see `cfgctl context list` and `context use`")
             }
-            ContextError::ContextOptionForLogin => "name a new context with --name",
-            ContextError::CommandIsLocal => {
-                "this command works only on this host; remove --context, $CFGSTORE_CONTEXT and $CFGSTORE_TOKEN"
-            }
-            ContextError::LoginAndStoreNamed => {
-                "two stores are named; use either a context or $CFGSTORE_TOKEN, or else --endpoints, --data-dir, \
-                 $CFGSTORE_ENDPOINTS and $CFGSTORE_DATA_DIR"
-            }
+            ContextError::ContextOptionForLogin => cause!("name a new context with --name"),
+            ContextError::CommandIsLocal => cause!("this command works only on this host")
+                .hint("remove --context, $CFGSTORE_CONTEXT and $CFGSTORE_TOKEN"),
+            ContextError::LoginAndStoreNamed => cause!("two stores are named").hint(
+                "use either a context or $CFGSTORE_TOKEN, or else --endpoints, --data-dir, \
+                 $CFGSTORE_ENDPOINTS and $CFGSTORE_DATA_DIR",
+            ),
             ContextError::ContextAndTokenSet => {
-                "both $CFGSTORE_CONTEXT and $CFGSTORE_TOKEN are set; unset one"
+                cause!("both $CFGSTORE_CONTEXT and $CFGSTORE_TOKEN are set").hint("unset one")
             }
         };
-        Failure::invalid(message.to_owned())
+        Failure::invalid(message)
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use cfgstore_backup::{available_master_keys, read_recovery_key};
 use cfgstore_client::seal::master::MasterKeys;
-use cfgstore_client::{Address, Client, Error, ErrorCode, ErrorKind, MAY_HAVE_HAPPENED, Options, cause};
+use cfgstore_client::{Address, Client, Error, ErrorCode, ErrorKind, Message, Options, cause};
 use cfgstore_client::{host::HostPaths, trust};
 use cfgstore_join::local::{RoleChangeResponse, RoleResponse};
 use cfgstore_os::Machine;
@@ -34,14 +34,17 @@ fn is_server_restarting(error: &Error) -> bool {
 
 /// Removes the socket and the method from an error's message, where they would only hide the cause.
 fn strip_call_details(error: Error) -> Error {
-    let mut message = error.without_call();
-    message.hint = message.hint.replace(MAY_HAVE_HAPPENED, "then repeat the command");
+    let message = if error.maybe_committed {
+        error.with_other_advice("then repeat the command")
+    } else {
+        error.without_call()
+    };
     Error::new(error.kind, message)
 }
 
 /// Returns a function that words an I/O error about `path`.
 pub fn path_failure(path: &Path) -> impl Fn(std::io::Error) -> Failure {
-    move |error| Failure::invalid(cause!("cannot use {}", path.display()).because(error.to_string()))
+    move |error| Failure::invalid(cause!("cannot use {}", path.display()).because(Message::of_io(&error)))
 }
 
 /// Returns the paths of this host's server. If only a socket is named, its directory is taken for the data directory.
@@ -78,7 +81,7 @@ pub fn switch_to_store_owner(connection: &Connection) -> Result<HostPaths, Failu
     if cfgstore_os::effective_user_id() == 0
         && let Some(owner) = owner
     {
-        trust::check(paths.data_dir()).map_err(|error| Failure::invalid(error.to_string()))?;
+        trust::check(paths.data_dir()).map_err(|error| Failure::invalid(error.message()))?;
         let account = Account::with_id(owner);
         account
             .switch_process_user()
@@ -88,11 +91,11 @@ pub fn switch_to_store_owner(connection: &Connection) -> Result<HostPaths, Failu
 }
 
 /// Locks a file until the result is dropped. Fails with the message `if_taken` if another process holds the lock.
-pub fn lock_file(path: &Path, if_taken: &str) -> Result<File, Failure> {
+pub fn lock_file(path: &Path, if_taken: impl Into<Message>) -> Result<File, Failure> {
     let file = File::open(path).map_err(path_failure(path))?;
     // Only a lock that is known to be taken is a failure. If locking itself fails, the command goes on without it.
     match cfgstore_os::try_lock(&file) {
-        Ok(false) => Err(Failure::unreachable(if_taken.to_owned())),
+        Ok(false) => Err(Failure::unreachable(if_taken)),
         _ => Ok(file),
     }
 }
@@ -101,7 +104,7 @@ pub fn lock_file(path: &Path, if_taken: &str) -> Result<File, Failure> {
 pub fn lock_stopped_server(paths: &HostPaths) -> Result<File, Failure> {
     lock_file(
         &paths.lock(),
-        "the server runs but does not answer; stop it, and repeat the command",
+        cause!("the server runs but does not answer").hint("stop it, and repeat the command"),
     )
 }
 
@@ -127,9 +130,10 @@ impl LocalServer {
         };
         if !matches!(options.address, Address::Embedded | Address::Unix(_)) {
             return Err(Failure::invalid(
-                "this command works only on this host's server; remove the endpoints from the command, \
-                 $CFGSTORE_ENDPOINTS and /etc/cfgstore/client.conf"
-                    .to_owned(),
+                cause!("this command works only on this host's server").hint(
+                    "remove the endpoints from the command, $CFGSTORE_ENDPOINTS and \
+                     /etc/cfgstore/client.conf",
+                ),
             ));
         }
 
@@ -190,9 +194,11 @@ impl LocalServer {
                 _ => sleep(POLL_INTERVAL).await,
             }
         }
-        Err(Failure::unreachable(format!(
-            "the server is not ready in its new role yet; see its log ({}), and repeat the command",
-            Machine::detect().log_command()
-        )))
+        Err(Failure::unreachable(
+            cause!("the server is not ready in its new role yet").hint(format!(
+                "see its log ({}), and repeat the command",
+                Machine::detect().log_command()
+            )),
+        ))
     }
 }

@@ -13,7 +13,7 @@ use cfgstore_client::documents::{Format, Value, leaves};
 use cfgstore_client::paths::name::is_document;
 use cfgstore_client::paths::path;
 use cfgstore_client::seal::{is_envelope, is_managed};
-use cfgstore_client::{Client, ErrorKind, KeyValue, Range};
+use cfgstore_client::{Client, ErrorKind, KeyValue, Message, Range, cause};
 use serde::Serialize;
 
 pub use self::resolver::NameResolver;
@@ -101,12 +101,15 @@ pub enum OutputForm {
 
 impl OutputForm {
     fn apply(self, name: &str, value: &[u8]) -> Result<Bytes, Failure> {
-        let bad = |why: String| Failure::invalid(format!("{name:?} can't be converted: {why}"));
+        let bad = |why: Message| Failure::invalid(cause!("{name:?} can't be converted").because(why));
         Ok(match (self, serde_json::from_slice::<String>(value)) {
             (OutputForm::Raw, Ok(text)) => text.into(),
             (OutputForm::File(format), _) => {
-                let value = Value::of_stored(value).map_err(|error| bad(error.to_string()))?;
-                let text = format.print(&value).map_err(|error| bad(error.to_string()))?;
+                let value =
+                    Value::of_stored(value).map_err(|error| bad(Message::ending_in(&error, error.hint())))?;
+                let text = format
+                    .print(&value)
+                    .map_err(|error| bad(Message::ending_in(&error, error.hint)))?;
                 text.strip_suffix('\n').unwrap_or(&text).to_owned().into()
             }
             _ => Bytes::copy_from_slice(value),

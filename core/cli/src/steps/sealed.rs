@@ -119,6 +119,6 @@ pub async fn check_editable(client: &Client, key: &str) -> Result<bool, Error> {
     if envelopes.is_empty() {
         return Ok(false);
     }
-    let message = format!("key {key:?} is sealed; change it with a keyring whose patterns cover it");
+    let message = cause!("key {key:?} is sealed").hint("change it with a keyring whose patterns cover it");
     Err(Error::new(ErrorKind::Sealed, message))
 }

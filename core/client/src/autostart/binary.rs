@@ -66,9 +66,9 @@ pub fn find_binary(explicit: Option<&Path>) -> Result<PathBuf> {
 fn missing(why: &str) -> Error {
     Error::new(
         ErrorKind::Unavailable,
-        format!(
-            "cannot start the embedded store: no cfgstored: {why}; install it (the package cfgstore, or \
-             `make install PARTS=server` in the source), or set its path in $CFGSTORE_CFGSTORED or in the client's settings"
+        cause!("cannot start the embedded store: no cfgstored: {why}").hint(
+            "install it (the package cfgstore, or `make install PARTS=server` in the source), or set its \
+             path in $CFGSTORE_CFGSTORED or in the client's settings",
         ),
     )
 }

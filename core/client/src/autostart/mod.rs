@@ -231,7 +231,7 @@ impl Autostart {
         trust::check(dir).map_err(|untrusted| {
             Error::new(
                 ErrorKind::Denied,
-                format!("cannot start cfgstored in {}: {untrusted}", dir.display()),
+                cause!("cannot start cfgstored in {}", dir.display()).because(untrusted.message()),
             )
         })?;
         if self.is_private {
@@ -250,30 +250,31 @@ impl Autostart {
     fn io_error(&self, what: &str, path: &Path, error: &io::Error) -> Error {
         let kind = kind_of(error);
         let packaged = packaged_agent_advice(effective_user_id()).filter(|_| !self.members.is_empty());
-        let advice = match kind {
-            ErrorKind::Denied if packaged.is_some() => format!("; {}", packaged.unwrap_or_default()),
-            ErrorKind::Denied if self.is_private => {
-                format!("; {}", private_agent_advice(effective_user_id()))
+        let message = cause!(
+            "cannot start cfgstored: cannot {what} {}: {error}",
+            path.display()
+        );
+        let message = match kind {
+            ErrorKind::Denied if packaged.is_some() => message.hint(packaged.unwrap_or_default()),
+            ErrorKind::Denied if self.is_private => message.hint(private_agent_advice(effective_user_id())),
+            ErrorKind::Denied => {
+                let shared_store = cause!(
+                    "a store that several users share must run as a service, so start that (see \
+                     docs/other/local-access.md)"
+                )
+                .hint(format!(
+                    "otherwise, set cfgstore.data_dir or CFGSTORE_DATA_DIR to a directory of user {}{}",
+                    effective_user_id(),
+                    cfgstore_os::container::entrypoint_advice()
+                ));
+                message
+                    .hint(host_store_advice(path).unwrap_or_default())
+                    .followed_by("; ", shared_store)
             }
-            // Write permission for another user's store would bypass all its access rules.
-            ErrorKind::Denied => format!(
-                "{}; a store that several users share must run as a service, so start that (see \
-                 docs/other/local-access.md); otherwise, set cfgstore.data_dir or CFGSTORE_DATA_DIR to a directory \
-                 of user {}{}",
-                host_store_advice(path).map_or_else(String::new, |advice| format!("; {advice}")),
-                effective_user_id(),
-                cfgstore_os::container::entrypoint_advice()
-            ),
-            ErrorKind::Exhausted => "; free space on that disk, or choose another data directory".to_owned(),
-            _ => String::new(),
+            ErrorKind::Exhausted => message.hint("free space on that disk, or choose another data directory"),
+            _ => message,
         };
-        Error::new(
-            kind,
-            format!(
-                "cannot start cfgstored: cannot {what} {}: {error}{advice}",
-                path.display()
-            ),
-        )
+        Error::new(kind, message)
     }
 
     fn timeout_error(&self, what: &str) -> Error {

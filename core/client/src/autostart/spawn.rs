@@ -67,20 +67,6 @@ impl EarlyExit {
             || rustix::fs::statvfs(paths.data_dir()).is_ok_and(|system| {
                 cfgstore_os::free_bytes(&system).is_some_and(|free| free < FULL_BELOW_BYTES)
             });
-        let (kind, advice) = if full {
-            (
-                ErrorKind::Exhausted,
-                format!(
-                    "; no space is left on the disk of {}: free space, or choose another data directory",
-                    paths.data_dir().display()
-                ),
-            )
-        } else {
-            (
-                ErrorKind::Unavailable,
-                format!("; its log is {}", paths.log().display()),
-            )
-        };
         let mut output: Vec<&str> = [self.stdout.trim(), self.log.trim()].into();
         output.retain(|output| !output.is_empty());
         let output = if output.is_empty() {
@@ -88,7 +74,18 @@ impl EarlyExit {
         } else {
             output.join("\n")
         };
-        Error::new(kind, format!("{} did not start: {output}{advice}", self.binary))
+        let message = cause!("{} did not start: {output}", self.binary);
+        if full {
+            let hint = format!(
+                "no space is left on the disk of {}: free space, or choose another data directory",
+                paths.data_dir().display()
+            );
+            return Error::new(ErrorKind::Exhausted, message.hint(hint));
+        }
+        Error::new(
+            ErrorKind::Unavailable,
+            cause!("{message}; its log is {}", paths.log().display()),
+        )
     }
 }
 

@@ -194,7 +194,7 @@ pub(super) fn new_runtime() -> Result<Runtime> {
         .map_err(|error| {
             Error::new(
                 ErrorKind::Exhausted,
-                format!("cannot set up the client: {error}; check the limit on open files"),
+                cause!("cannot set up the client: {error}").hint("check the limit on open files"),
             )
         })
 }

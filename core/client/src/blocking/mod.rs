@@ -163,7 +163,8 @@ pub(crate) fn refuse_inside_a_runtime() -> Result<()> {
     if tokio::runtime::Handle::try_current().is_ok() {
         return Err(Error::new(
             ErrorKind::Unsupported,
-            "a blocking call was made inside a tokio runtime; use cfgstore_client::Client there",
+            cause!("a blocking call was made inside a tokio runtime")
+                .hint("use cfgstore_client::Client there"),
         ));
     }
     Ok(())

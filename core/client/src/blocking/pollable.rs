@@ -100,6 +100,6 @@ impl Pollable {
 }
 
 pub(super) fn no_descriptor(error: std::io::Error) -> Error {
-    let message = format!("cannot set up a watch: {error}; check the limit on open files");
+    let message = cause!("cannot set up a watch: {error}").hint("check the limit on open files");
     Error::new(ErrorKind::Exhausted, message)
 }

@@ -72,10 +72,10 @@ impl Client {
             return Err(Error::clone(error));
         }
         let document = Value::of_stored(&newest.value).map_err(|error| {
-            Error::invalid(format!(
-                "the value of {} is not a document: {error}; see its history instead",
-                printable(key)
-            ))
+            Error::invalid(
+                cause!("the value of {} is not a document: {error}", printable(key))
+                    .hint("see its history instead"),
+            )
         })?;
         let leaves = blame_leaves(&document, &changes);
         Ok(Blame { changes, leaves })

@@ -49,10 +49,8 @@ impl Member {
             let kind = if needs_tls { "https" } else { "client" };
             Error::new(
                 ErrorKind::Unavailable,
-                format!(
-                    "member {} advertises no {kind} URL; check its --advertise-client-urls",
-                    self.name
-                ),
+                cause!("member {} advertises no {kind} URL", self.name)
+                    .hint("check its --advertise-client-urls"),
             )
         })
     }

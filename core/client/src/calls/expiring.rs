@@ -34,7 +34,7 @@ impl Client {
     pub async fn expire(&self, key: &[u8], ttl: Duration, if_revision: Option<i64>) -> Result<i64> {
         if if_revision == Some(0) {
             return Err(Error::invalid(
-                "a key that does not exist cannot expire; put it with a ttl",
+                cause!("a key that does not exist cannot expire").hint("put it with a ttl"),
             ));
         }
         let txn = Txn::new().if_revision(key, if_revision.unwrap_or(Txn::MUST_EXIST));
@@ -224,7 +224,8 @@ impl Client {
         outcome.map_err(|error| match error.kind {
             ErrorKind::NotFound => Error::new(
                 ErrorKind::Timeout,
-                "not written: the ttl had passed before the write reached the store; try again",
+                cause!("not written: the ttl had passed before the write reached the store")
+                    .hint("try again"),
             ),
             _ => error,
         })
@@ -234,16 +235,13 @@ impl Client {
 pub(crate) fn check_expiring_count(txn: &Txn) -> Result<()> {
     if txn.expiring().nth(MAX_EXPIRING_WRITES).is_some() {
         let message =
-            format!("a transaction may write at most {MAX_EXPIRING_WRITES} keys with a ttl; split it");
+            cause!("a transaction may write at most {MAX_EXPIRING_WRITES} keys with a ttl").hint("split it");
         return Err(Error::new(ErrorKind::TooLarge, message));
     }
     Ok(())
 }
 
 fn missing_key_error(key: &[u8]) -> Error {
-    let message = format!(
-        "key {} does not exist, or has expired; put it again",
-        printable(key)
-    );
+    let message = cause!("key {} does not exist, or has expired", printable(key)).hint("put it again");
     Error::new(ErrorKind::NotFound, message)
 }

@@ -15,6 +15,7 @@ use tonic::{Response, Status};
 use crate::client::Client;
 use crate::data::keyspace::printable;
 use crate::error::{Error, ErrorKind, Result};
+use crate::message::Message;
 use crate::transport::call::Call;
 use crate::transport::connection::Connection;
 use crate::transport::http::{MAX_BODY_BYTES, fetch, json_status};
@@ -52,8 +53,8 @@ impl Client {
         let writes = !only_reads;
         // This explanation goes into the error if the server does not have the path.
         let not_found_message = match known {
-            Some(_) => "it lacks this JSON path, as does etcd without TLS",
-            None => "there is no such method; check its name",
+            Some(_) => &cause!("it lacks this JSON path, as does etcd without TLS"),
+            None => &cause!("there is no such method").hint("check its name"),
         };
 
         let attempt = |connection: Connection| {
@@ -89,7 +90,10 @@ fn response_too_large(name: &str, writes: bool) -> Error {
     if writes {
         Error::new(ErrorKind::Internal, message + "; its writes have happened").with_unknown_effect()
     } else {
-        Error::new(ErrorKind::TooLarge, message + "; ask for less at once")
+        Error::new(
+            ErrorKind::TooLarge,
+            Message::new(message).hint("ask for less at once"),
+        )
     }
 }
 
@@ -103,10 +107,10 @@ fn parse_method_name(method: &[u8]) -> Result<String> {
                 .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(byte))
     };
     if method.len() > MAX_NAME_BYTES || !method.split(|byte| *byte == b'/').all(is_part) {
-        return Err(Error::invalid(format!(
-            "{} is not the name of a method; use the path below /v3/, such as \"history/listretention\"",
-            printable(method)
-        )));
+        return Err(Error::invalid(
+            cause!("{} is not the name of a method", printable(method))
+                .hint("use the path below /v3/, such as \"history/listretention\""),
+        ));
     }
     Ok(String::from_utf8_lossy(method).to_ascii_lowercase())
 }
@@ -121,7 +125,8 @@ fn check_request(name: &str, request: &[u8]) -> Result<()> {
         Err(error) => format!("the request is not JSON: {error}"),
         Ok(value) if !value.get().starts_with('{') => "the request is not a JSON object".to_owned(),
         Ok(_) if ENDLESS_STREAMS.contains(&name) || (name == "history/changes" && follows()) => {
-            "its stream never ends; use a watch to follow changes".to_owned()
+            let message = cause!("cannot call {name}: its stream never ends");
+            return Err(Error::invalid(message.hint("use a watch to follow changes")));
         }
         Ok(_) => return Ok(()),
     };

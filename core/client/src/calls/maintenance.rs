@@ -201,11 +201,12 @@ impl Client {
             Ok(Err(status)) => Err(call.error(connection, &Failure::of(&status))),
             Err(_) => Err(Error::new(
                 ErrorKind::Timeout,
-                format!(
-                    "snapshot: {} sent no data for {:.1} s; try another member, or allow more time",
+                cause!(
+                    "snapshot: {} sent no data for {:.1} s",
                     connection.endpoint(),
                     bound.as_secs_f64()
-                ),
+                )
+                .hint("try another member, or allow more time"),
             )),
         }
     }

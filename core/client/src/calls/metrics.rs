@@ -23,8 +23,8 @@ impl Client {
 /// Makes one attempt to fetch `/metrics`.
 async fn fetch_metrics_page(connection: Connection) -> std::result::Result<Response<String>, Status> {
     let request = Request::get(format!("{}metrics", connection.origin()));
-    let not_found_message = "the server has no metrics page on its gRPC connections";
-    let body = fetch(connection, request, Body::empty(), not_found_message).await?;
+    let not_found_message = cause!("the server has no metrics page on its gRPC connections");
+    let body = fetch(connection, request, Body::empty(), &not_found_message).await?;
     let body = body.ok_or_else(|| Status::internal("the page is too large"))?;
     Ok(Response::new(String::from_utf8_lossy(&body).into_owned()))
 }

@@ -97,9 +97,9 @@ impl Client {
     pub async fn grant_root_role(&self) -> Result<()> {
         const ROOT: &str = "root";
         let roles = self.user_roles(ROOT).await.map_err(|error| match error.kind {
-            ErrorKind::NotFound => {
-                Error::invalid("the user root does not exist; run `cfgctl user add root` first".to_owned())
-            }
+            ErrorKind::NotFound => Error::invalid(
+                cause!("the user root does not exist").hint("run `cfgctl user add root` first"),
+            ),
             _ => error,
         })?;
         if roles.iter().any(|role| role == ROOT) {

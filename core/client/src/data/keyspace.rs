@@ -40,7 +40,9 @@ pub(crate) struct Span {
 /// Refuses the empty key, which would name the prefix itself.
 pub(crate) fn check_key(key: &[u8]) -> Result<()> {
     if key.is_empty() {
-        return Err(Error::invalid("the key is empty; name at least one byte"));
+        return Err(Error::invalid(
+            cause!("the key is empty").hint("name at least one byte"),
+        ));
     }
     Ok(())
 }
@@ -112,13 +114,17 @@ impl Keyspace {
             None => Ok(value),
             Some(pattern) => Err(Error::new(
                 ErrorKind::Sealed,
-                format!(
-                    "nothing was written: the keyring's pattern {:?} is a path in the document {key:?}, but only whole \
-                     keys are sealed; add the pattern {key:?}, or move that field into a key of its own, \
-                     with a slash in place of the dot",
+                cause!(
+                    "nothing was written: the keyring's pattern {:?} is a path in the document {:?}, but \
+                     only whole keys are sealed",
                     pattern.as_str(),
-                    key = String::from_utf8_lossy(key),
-                ),
+                    String::from_utf8_lossy(key)
+                )
+                .hint(format!(
+                    "add the pattern {:?}, or move that field into a key of its own, with a slash in place \
+                     of the dot",
+                    String::from_utf8_lossy(key)
+                )),
             )),
         }
     }
@@ -181,7 +187,9 @@ impl Keyspace {
     /// Returns the full name of a lock for etcd's Lock service.
     pub fn lock(&self, name: &[u8]) -> Result<Bytes> {
         if name.is_empty() {
-            return Err(Error::invalid("the lock has no name; name at least one byte"));
+            return Err(Error::invalid(
+                cause!("the lock has no name").hint("name at least one byte"),
+            ));
         }
         let length = self.prefix.len() + name.len();
         if length > MAX_LOCK_NAME_BYTES {

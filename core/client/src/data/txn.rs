@@ -252,10 +252,10 @@ impl Txn {
         let mut request = ProposeChangeSetRequest::default();
         for Condition { key, wanted, is_lock } in &self.conditions {
             if *is_lock || *wanted == Txn::MUST_EXIST {
-                return Err(Error::invalid(format!(
-                    "the condition on {} cannot be proposed; require a key's revision or its absence",
-                    printable(key)
-                )));
+                return Err(Error::invalid(
+                    cause!("the condition on {} cannot be proposed", printable(key))
+                        .hint("require a key's revision or its absence"),
+                ));
             }
             request.bases.push(Base {
                 key: keyspace.key(key)?,
@@ -277,10 +277,13 @@ impl Txn {
                         .push(Entry { key, value });
                 }
                 Write::Put { key, .. } | Write::Expiring { key, .. } => {
-                    return Err(Error::invalid(format!(
-                        "key {} would expire, and a change set holds only permanent keys; write it directly",
-                        printable(key)
-                    )));
+                    return Err(Error::invalid(
+                        cause!(
+                            "key {} would expire, and a change set holds only permanent keys",
+                            printable(key)
+                        )
+                        .hint("write it directly"),
+                    ));
                 }
                 Write::Delete { key } => request.deletions.push(Deletion {
                     key: keyspace.key(key)?,

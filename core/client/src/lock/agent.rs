@@ -318,11 +318,13 @@ fn is_refused_for(response: Option<&Response>, holder: &Bytes) -> bool {
 }
 
 fn no_response_from(agent: &Connection, name: &str) -> Error {
-    let message = format!(
-        "lock {name}: the agent at {} does not respond, or its cluster has no leader; run `cfgctl doctor`",
+    let advice = "run `cfgctl doctor`";
+    let message = cause!(
+        "lock {name}: the agent at {} does not respond, or its cluster has no leader",
         agent.endpoint()
-    );
-    Error::new(ErrorKind::Timeout, message)
+    )
+    .hint(advice);
+    Error::new(ErrorKind::Timeout, message).ending_in_advice(advice)
 }
 
 fn with_lock_name(name: &str, error: Error) -> Error {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use cfgstore_common::namespace::LOCK_PREFIX;
 
 use super::SEPARATOR;
+use crate::message::Message;
 
 /// The kind of a lock. A caller is refused while its name is in use as a lock of another kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,13 +37,14 @@ impl LockKind {
     }
 
     /// Returns the message for a caller that is refused because its name is in use as this kind.
-    pub fn in_use_message(self) -> String {
+    pub fn in_use_message(self) -> Message {
         let kind = match self {
             LockKind::Exclusive => "lock",
             LockKind::ReadWrite => "reader-writer lock",
             LockKind::Semaphore => "semaphore",
         };
-        format!("the name is in use as a {kind}; use one kind of lock for a name, or choose another name")
+        cause!("the name is in use as a {kind}")
+            .hint("use one kind of lock for a name, or choose another name")
     }
 
     /// Returns the name of the queue in which all callers of this kind have an entry.

@@ -387,10 +387,8 @@ pub(super) fn check_renewable(client: &Client, name: &str) -> Result<()> {
     }
     Err(Error::new(
         ErrorKind::Unsupported,
-        format!(
-            "lock {name}: a client without a background thread cannot keep a lock alive against members; \
-             use the agent of this host (a unix socket or the embedded store)"
-        ),
+        cause!("lock {name}: a client without a background thread cannot keep a lock alive against members")
+            .hint("use the agent of this host (a unix socket or the embedded store)"),
     ))
 }
 

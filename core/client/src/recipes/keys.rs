@@ -49,16 +49,19 @@ pub(super) struct Keys {
 impl Keys {
     pub fn new(client: &Client, kind: &'static str, name: &[u8]) -> Result<Keys> {
         if name.is_empty() {
-            return Err(Error::invalid(format!(
-                "the {kind} has no name; name at least one byte"
-            )));
+            return Err(Error::invalid(
+                cause!("the {kind} has no name").hint("name at least one byte"),
+            ));
         }
         let lock = client.keyspace().lock(name)?;
         if lock.windows(SEPARATOR.len()).any(|part| part == SEPARATOR) {
-            return Err(Error::invalid(format!(
-                "the name {} or its prefix contains \"##\", which is reserved; choose another name",
-                printable(name)
-            )));
+            return Err(Error::invalid(
+                cause!(
+                    "the name {} or its prefix contains \"##\", which is reserved",
+                    printable(name)
+                )
+                .hint("choose another name"),
+            ));
         }
         Ok(Keys {
             base: [&lock, SEPARATOR, kind.as_bytes(), b"/"].concat(),

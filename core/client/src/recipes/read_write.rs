@@ -126,10 +126,8 @@ impl Lock {
     }
 
     fn holder(&mut self) -> Result<&mut ReadWrite> {
-        let message = format!(
-            "lock {} is not a reader-writer lock; acquire a read or write lock",
-            self.name()
-        );
+        let message =
+            cause!("lock {} is not a reader-writer lock", self.name()).hint("acquire a read or write lock");
         self.read_write
             .as_deref_mut()
             .and_then(|state| state.downcast_mut())

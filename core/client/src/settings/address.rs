@@ -87,7 +87,7 @@ impl Address {
         if text.contains('@') {
             // The message omits the address, because it may contain a password.
             return Err(Error::invalid(
-                "an address cannot contain a user or a password; use their own settings",
+                cause!("an address cannot contain a user or a password").hint("use their own settings"),
             ));
         }
         let members = text

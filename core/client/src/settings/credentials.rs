@@ -112,7 +112,7 @@ impl Credentials {
         let password_file = password_file.filter(|path| !path.as_os_str().is_empty());
         if password.is_some() && password_file.is_some() {
             return Err(Error::invalid(
-                "both a password and a password file are set; remove one of them",
+                cause!("both a password and a password file are set").hint("remove one of them"),
             ));
         }
         let password = password.map(Password::Text).or(password_file.map(Password::File));
@@ -121,9 +121,11 @@ impl Credentials {
             (Some(user), Some(password)) => Ok(Some(Credentials { user, password })),
             // The message omits the name, because it may have been written as `name:password`.
             (Some(_), None) => Err(Error::invalid(
-                "a user is set without a password; set a password or a password file",
+                cause!("a user is set without a password").hint("set a password or a password file"),
             )),
-            (None, Some(_)) => Err(Error::invalid("a password is set without a user; set the user")),
+            (None, Some(_)) => Err(Error::invalid(
+                cause!("a password is set without a user").hint("set the user"),
+            )),
         }
     }
 }

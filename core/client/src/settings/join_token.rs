@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use crate::error::{Error, Result};
+use crate::message::Message;
 use crate::settings::credentials::Secret;
 use crate::settings::environment::variable;
 use crate::settings::host::{HostPaths, path_from_env};
@@ -100,17 +101,19 @@ fn token_from_env() -> Option<ConfiguredToken> {
 
 fn read_file(path: &Path) -> Result<Secret> {
     // The message does not show the path, because somebody may have put the token itself into this variable.
-    let read_error = |why: &str| Error::invalid(format!("cannot read the file in {FILE_VARIABLE}: {why}"));
+    let read_error =
+        |why: Message| Error::invalid(cause!("cannot read the file in {FILE_VARIABLE}").because(why));
     let mut bytes = Vec::new();
     // A named pipe must not block the program.
     cfgstore_os::open_nonblocking(path)
         .and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes))
-        .map_err(|error| read_error(&cfgstore_os::container::explain_unreadable(&error)))?;
+        .map_err(|error| read_error(cfgstore_os::container::explain_unreadable(&error).into()))?;
 
-    let text = cfgstore_common::text::decode(&bytes).map_err(|error| read_error(&error.cause.to_string()))?;
+    let text = cfgstore_common::text::decode(&bytes)
+        .map_err(|error| read_error(Message::ending_in(&error.cause, error.cause.hint())))?;
     if text.is_empty() {
         return Err(read_error(
-            "it has no token; save one from `cfgctl token create` there",
+            cause!("it has no token").hint("save one from `cfgctl token create` there"),
         ));
     }
     Ok(Secret::new(text))

@@ -83,7 +83,7 @@ impl SecuritySettings {
         };
         if tls.cert_file.is_some() != tls.key_file.is_some() {
             return Err(Error::invalid(
-                "only one of the client certificate and its key is set; set both files",
+                cause!("only one of the client certificate and its key is set").hint("set both files"),
             ));
         }
         let credentials = Credentials::from_parts(self.user, self.password, absolute(self.password_file)?)?;
@@ -99,7 +99,7 @@ fn absolute(file: Option<PathBuf>) -> Result<Option<PathBuf>> {
     // Later errors quote the path, which would reveal a private key.
     if file.to_string_lossy().contains("-----BEGIN") {
         return Err(Error::invalid(
-            "a TLS setting contains PEM data; set it to the path of a file",
+            cause!("a TLS setting contains PEM data").hint("set it to the path of a file"),
         ));
     }
     path::absolute(&file).map(Some).map_err(|error| {

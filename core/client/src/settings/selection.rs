@@ -15,6 +15,7 @@ use cfgstore_common::text;
 
 use self::wording::SettingsError;
 use crate::error::{Error, ErrorKind, Result};
+use crate::message::Message;
 use crate::settings::address::Address;
 use crate::settings::requirement::RequireEndpoints;
 use crate::settings::security::SecuritySettings;
@@ -109,10 +110,10 @@ impl Selection {
     }
 
     /// Applies one line of the settings file. An empty value leaves the setting unset.
-    fn set(&mut self, name: &str, value: &str) -> std::result::Result<(), String> {
+    fn set(&mut self, name: &str, value: &str) -> std::result::Result<(), Message> {
         let text = (!value.is_empty()).then(|| value.to_owned());
         let path = || match text.clone().map(PathBuf::from) {
-            Some(path) if path.is_relative() => Err(SettingsError::RelativePath { name }.to_string()),
+            Some(path) if path.is_relative() => Err(SettingsError::RelativePath { name }),
             path => Ok(path),
         };
         match name {
@@ -130,9 +131,9 @@ impl Selection {
             "key_file" => self.security.key_file = path()?,
             "server_name" => self.security.server_name = text,
             "password" => {
-                return Err(SettingsError::InlinePassword.to_string());
+                return Err(SettingsError::InlinePassword.into());
             }
-            _ => return Err(SettingsError::UnknownSetting { name }.to_string()),
+            _ => return Err(SettingsError::UnknownSetting { name }.into()),
         }
         Ok(())
     }
@@ -154,22 +155,21 @@ fn read_settings_file(file: &Path) -> Result<Selection> {
     parse(&bytes).map_err(|reason| Error::invalid(cause!("settings file {}", file.display()).because(reason)))
 }
 
-fn parse(bytes: &[u8]) -> std::result::Result<Selection, String> {
+fn parse(bytes: &[u8]) -> std::result::Result<Selection, Message> {
     if bytes.len() as u64 > MAX_FILE_BYTES {
         return Err(SettingsError::FileTooLarge {
             limit: MAX_FILE_BYTES,
         }
-        .to_string());
+        .into());
     }
     // A comment may be in any encoding. `parse_line` refuses the replaced characters elsewhere.
-    let text = text::decode_lossy(bytes).map_err(|error| error.to_string())?;
+    let text = text::decode_lossy(bytes).map_err(|error| Message::ending_in(&error, error.cause.hint()))?;
 
     let mut selection = Selection::default();
     let mut seen: Vec<(&str, usize)> = Vec::new();
     for (line, number) in text.lines().zip(1..) {
-        let with_line_number = |reason: String| format!("line {number}: {reason}");
-        let Some((name, value)) = parse_line(line).map_err(|reason| with_line_number(reason.to_string()))?
-        else {
+        let with_line_number = |reason: Message| cause!("line {number}").because(reason);
+        let Some((name, value)) = parse_line(line).map_err(|reason| with_line_number(reason.into()))? else {
             continue;
         };
         if let Some((_, first)) = seen.iter().find(|(known, _)| *known == name) {
@@ -178,7 +178,7 @@ fn parse(bytes: &[u8]) -> std::result::Result<Selection, String> {
                     name,
                     first_line: *first,
                 }
-                .to_string(),
+                .into(),
             ));
         }
         selection.set(name, value).map_err(with_line_number)?;

@@ -88,11 +88,13 @@ impl Token {
         text.retain(|c| !c.is_whitespace() && !"'\"".contains(c));
         let Some(encoded) = text.strip_prefix(Token::PREFIX) else {
             return Err(Error::invalid(
-                "this is not a token, which starts with cfg1_; get one with `cfgctl token create`",
+                cause!("this is not a token, which starts with cfg1_")
+                    .hint("get one with `cfgctl token create`"),
             ));
         };
-        Token::decode(encoded)
-            .ok_or_else(|| Error::invalid("the token is cut short or mistyped; copy all of it again"))
+        Token::decode(encoded).ok_or_else(|| {
+            Error::invalid(cause!("the token is cut short or mistyped").hint("copy all of it again"))
+        })
     }
 
     fn decode(encoded: &str) -> Option<Token> {

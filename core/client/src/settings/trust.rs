@@ -14,22 +14,36 @@ use std::path::{Component, Path, PathBuf};
 use cfgstore_os::effective_user_id;
 use tokio::net::UnixStream;
 
+use crate::message::Message;
+
 const WORLD_WRITABLE: u32 = 0o002;
 /// The kernel's limit on symbolic links per path.
 const MAX_LINKS: usize = 40;
 
 /// An entry of a world-writable directory that belongs to an untrusted user.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{path} belongs to user {owner} and is in a world-writable directory, so any user could have created it: use a \
-     directory that only its owner may write to{}",
-    cfgstore_os::container::entrypoint_advice()
-)]
+#[error("{}", self.message())]
 pub struct UntrustedPath {
     /// Path of the entry.
     pub path: PathBuf,
     /// User id of its owner.
     pub owner: u32,
+}
+
+impl UntrustedPath {
+    /// Returns the text of this error, with its hint apart.
+    pub fn message(&self) -> Message {
+        let hint = format!(
+            "use a directory that only its owner may write to{}",
+            cfgstore_os::container::entrypoint_advice()
+        );
+        cause!(
+            "{} belongs to user {} and is in a world-writable directory, so any user could have created it",
+            self.path.display(),
+            self.owner
+        )
+        .hint_after(": ", hint)
+    }
 }
 
 impl From<UntrustedPath> for io::Error {
@@ -60,11 +74,18 @@ pub(crate) fn check_private(dir: &Path) -> crate::error::Result<()> {
                 0 => format!("; {}", private_agent_advice(found.uid())),
                 _ => String::new(),
             };
-            let message = format!(
-                "a client with a password or certificate needs an agent of its own, but {} belongs to user {}: \
-                 set cfgstore.data_dir or CFGSTORE_DATA_DIR to a directory that belongs to user {user}{shared}",
+            let message = cause!(
+                "a client with a password or certificate needs an agent of its own, but {} belongs to user \
+                 {}",
                 path.display(),
-                found.uid(),
+                found.uid()
+            )
+            .hint_after(
+                ": ",
+                format!(
+                    "set cfgstore.data_dir or CFGSTORE_DATA_DIR to a directory that belongs to user \
+                     {user}{shared}"
+                ),
             );
             return Err(crate::error::Error::new(crate::error::ErrorKind::Denied, message));
         }
@@ -79,10 +100,9 @@ pub(crate) fn check_private_peer(stream: &UnixStream) -> io::Result<()> {
     if [0, effective_user_id()].contains(&peer) {
         return Ok(());
     }
-    let message = format!(
-        "a process of user {peer} has replaced this client's own agent, and receives no credentials: choose a \
-         data directory that other users cannot write to"
-    );
+    let message =
+        cause!("a process of user {peer} has replaced this client's own agent, and receives no credentials")
+            .hint_after(": ", "choose a data directory that other users cannot write to");
     Err(io::Error::other(crate::error::Error::new(
         crate::error::ErrorKind::Denied,
         message,

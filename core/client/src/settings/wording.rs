@@ -27,10 +27,11 @@ impl From<SelectionError<'_>> for Error {
     fn from(error: SelectionError<'_>) -> Error {
         match error {
             SelectionError::EndpointsRequired => Error::invalid(
-                "this application needs the shared store (require_endpoints is on), but no endpoints \
-                 are set; name the members or an agent's socket in cfgstore.endpoints of php.ini, in \
-                 /etc/cfgstore/client.conf, or in the program's own settings, or join a cluster with \
-                 CFGSTORE_JOIN_TOKEN or `cfgctl join`",
+                cause!("this application needs the shared store (require_endpoints is on), but no endpoints \
+                        are set").hint("name the members or an agent's socket in cfgstore.endpoints of \
+                                        php.ini, in /etc/cfgstore/client.conf, or in the program's own \
+                                        settings, or join a cluster with CFGSTORE_JOIN_TOKEN or `cfgctl \
+                                        join`"),
             ),
             SelectionError::BypassesContainerStore { dir } => {
                 let message = cause!(
@@ -52,7 +53,7 @@ impl From<SelectionError<'_>> for Error {
                     ),
             ),
             SelectionError::EmptyJoinToken => {
-                Error::invalid("CFGSTORE_JOIN_TOKEN is empty; set it to a token, or remove it")
+                Error::invalid(cause!("CFGSTORE_JOIN_TOKEN is empty").hint("set it to a token, or remove it"))
             }
             SelectionError::ServerInOtherCluster { endpoints, data_dir } => Error::invalid(
                 cause!(

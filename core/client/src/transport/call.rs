@@ -4,12 +4,12 @@
 
 use std::time::Duration;
 
-use cfgstore_vocabulary::etcd;
+use cfgstore_vocabulary::{etcd, release_0_6};
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
 use crate::data::keyspace::printable;
-use crate::error::{Error, ErrorKind};
+use crate::error::{Error, ErrorKind, advice_topic};
 use crate::message::Message;
 use crate::transport::connection::Connection;
 use crate::transport::refusal::{Effect, Failure};
@@ -22,7 +22,7 @@ pub(crate) const MAX_RESPONSE_BYTES: usize = 1 << 30;
 pub(crate) const MAX_REJECTED_TOKENS: usize = 5;
 
 /// The hint for a write whose outcome is unknown.
-pub const MAY_HAVE_HAPPENED: &str = "it may have happened: read before you write again";
+const MAY_HAVE_HAPPENED: &str = "it may have happened: read before you write again";
 
 /// Describes a call, for error messages and retry decisions.
 #[derive(Clone, Copy)]
@@ -73,7 +73,10 @@ impl Call<'_> {
         };
         // An agent, the host's proxy for the cluster, passes on the message of its own client, which has the advice
         // already.
-        let has_advice = failure.hint.contains(advice) || failure.text.ends_with(advice);
+        let has_advice = match &failure.advice_topic {
+            Some(topic) => topic == advice_topic(kind, maybe_committed),
+            None => release_0_6::repeats_advice(&failure.text, advice),
+        };
         let server_message =
             Message::ending_in(&failure.text, &failure.hint).hint(if has_advice { "" } else { advice });
 
@@ -84,7 +87,9 @@ impl Call<'_> {
         let mut for_people = server_message.clone();
         for_people.cause = self.cause_with_context(&server_message.cause, &address, failure);
         let error = Error::new(kind, "").with_code(failure.code);
-        let error = error.with_texts(call, server_message.to_string(), for_people);
+        let error = error
+            .with_texts(call, server_message.to_string(), for_people)
+            .ending_in_advice(advice);
         if maybe_committed {
             error.with_unknown_effect()
         } else {
@@ -124,7 +129,9 @@ impl Call<'_> {
             timeout.as_secs_f64()
         );
         if self.writes {
-            Error::new(ErrorKind::Timeout, message.hint(MAY_HAVE_HAPPENED)).with_unknown_effect()
+            Error::new(ErrorKind::Timeout, message.hint(MAY_HAVE_HAPPENED))
+                .ending_in_advice(MAY_HAVE_HAPPENED)
+                .with_unknown_effect()
         } else {
             let message = cause!("{message}; the server is overloaded, stuck, or has no leader");
             Error::new(ErrorKind::Timeout, message)

@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::autostart::Autostart;
 use crate::error::{Error, ErrorKind, Result};
+use crate::message::Message;
 use crate::settings::address::Address;
 use crate::settings::host::HostPaths;
 use crate::settings::join_token;
@@ -366,10 +367,12 @@ impl Connections {
             if let Some(cause) = HandshakeError::find(&error) {
                 failed_handshakes += 1;
                 if failed_handshakes == endpoints.len() {
-                    return Err(
-                        Error::new(ErrorKind::Tls, format!("cannot connect to {endpoint}: {cause}"))
-                            .with_code(cause.is_expired.then_some(ErrorCode::CertificateExpired)),
-                    );
+                    return Err(Error::new(
+                        ErrorKind::Tls,
+                        cause!("cannot connect to {endpoint}")
+                            .because(Message::ending_in(&cause, cause.hint)),
+                    )
+                    .with_code(cause.is_expired.then_some(ErrorCode::CertificateExpired)));
                 }
             }
             last = Some((endpoint.clone(), error));
@@ -460,35 +463,36 @@ impl Connections {
         }
         let code = last.as_ref().and_then(|(_, error)| cause::<Failure>(error)?.code);
         let named: Vec<String> = self.endpoints().iter().map(Endpoint::to_string).collect();
-        let cause = match last {
-            Some((endpoint, error)) if named.len() > 1 => format!(" (last, {endpoint}: {error})"),
-            Some((_, error)) => format!(": {error}"),
-            None => String::new(),
+        let message = cause!("cannot reach cfgstored at {}", named.join(", "));
+        let message = match last {
+            Some((endpoint, error)) if named.len() > 1 => cause!("{message} (last, {endpoint}: {error})"),
+            Some((_, error)) => message.because(match cause::<Failure>(&error) {
+                Some(failure) => Message::ending_in(&error, &failure.hint),
+                None => Message::of_io(&error),
+            }),
+            None => message,
         };
-        let next = match &self.endpoints[0] {
+        let hint = match &self.endpoints[0] {
             Endpoint::Unix(socket) if socket.as_os_str() == crate::settings::container::NOT_JOINED => {
                 let message =
                     "this host has not joined its cluster yet; it joins as soon as the members respond";
                 return Error::new(ErrorKind::Unavailable, message);
             }
             Endpoint::Unix(socket) if HostPaths::new(socket.with_file_name("")).belongs_to_service() => {
-                "; this store runs as a service: see `systemctl status cfgstored`, and start it".to_owned()
+                "this store runs as a service: see `systemctl status cfgstored`, and start it".to_owned()
             }
             Endpoint::Unix(_) if self.autostart.is_none() => {
                 format!(
-                    "; start {}, because this client does not autostart it",
+                    "start {}, because this client does not autostart it",
                     self.program
                 )
             }
             Endpoint::Unix(_) => String::new(),
-            Endpoint::Tcp(_) => "; are the members running, and is the address right?".to_owned(),
+            Endpoint::Tcp(_) => "are the members running, and is the address right?".to_owned(),
         };
         Error::new(
             ErrorKind::Unavailable,
-            format!(
-                "cannot reach cfgstored at {}{cause}; {tried}{next}",
-                named.join(", ")
-            ),
+            message.followed_by("; ", tried.into()).hint(hint),
         )
         .with_code(code)
     }
@@ -525,18 +529,16 @@ fn permanent_error(endpoint: &Endpoint, error: &io::Error) -> Option<Error> {
     if let Some(untrusted) = cause::<UntrustedPath>(error) {
         return Some(Error::new(
             ErrorKind::Denied,
-            format!("{endpoint} is not trusted: {untrusted}"),
+            cause!("{endpoint} is not trusted").because(untrusted.message()),
         ));
     }
     match error.kind() {
         Io::PermissionDenied => Some(Error::new(
             ErrorKind::Denied,
             match endpoint {
-                Endpoint::Unix(socket) => format!(
-                    "no permission to connect to {endpoint}: {}",
-                    crate::settings::host::explain_denial(socket)
-                ),
-                Endpoint::Tcp(_) => format!("no permission to connect to {endpoint}: {error}"),
+                Endpoint::Unix(socket) => cause!("no permission to connect to {endpoint}")
+                    .because(crate::settings::host::explain_denial(socket)),
+                Endpoint::Tcp(_) => cause!("no permission to connect to {endpoint}: {error}"),
             },
         )),
         Io::InvalidInput if endpoint.is_unix() => Some(Error::invalid(format!(

@@ -9,6 +9,7 @@ use tonic::codegen::http::{StatusCode, request};
 use tonic::{Code, Status};
 use tower::Service;
 
+use crate::message::Message;
 use crate::transport::connection::Connection;
 use crate::transport::refusal::TransportError;
 
@@ -25,7 +26,7 @@ pub(crate) async fn fetch(
     mut connection: Connection,
     request: request::Builder,
     body: Body,
-    not_found_message: &str,
+    not_found_message: &Message,
 ) -> Result<Option<Bytes>, Status> {
     let request = request
         .body(body)
@@ -34,7 +35,7 @@ pub(crate) async fn fetch(
     let (head, body) = match connection.call(request).await {
         Ok(response) => response.into_parts(),
         Err(error) if error.downcast_ref().is_some_and(is_grpc_only) => {
-            return Err(Status::unimplemented(not_found_message));
+            return Err(not_found_message.clone().into_status(Code::Unimplemented));
         }
         Err(error) => return Err(Status::from_error(error)),
     };
@@ -59,7 +60,7 @@ pub(crate) async fn fetch(
         // The text explains why this gateway does not accept a client certificate.
         StatusCode::BAD_REQUEST => Code::Unimplemented,
         status if status.is_server_error() => Code::Unavailable,
-        _ => return Err(Status::unimplemented(not_found_message)),
+        _ => return Err(not_found_message.clone().into_status(Code::Unimplemented)),
     };
     Err(Status::new(code, String::from_utf8_lossy(&body).trim_end()))
 }

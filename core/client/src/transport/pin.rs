@@ -220,10 +220,10 @@ impl ClusterPin {
     pub(crate) async fn check_refusal(&self, connection: &Connection) -> io::Result<()> {
         let known = self.id();
         match id_without_login(connection).await {
-            Some(found) if known != 0 && found != known => Err(io::Error::other(format!(
-                "it belongs to cluster {found:016x} instead of {known:016x}, and refuses this agent; check the \
-                 endpoints and the agent's credentials"
-            ))),
+            Some(found) if known != 0 && found != known => Err(io::Error::other(
+                cause!("it belongs to cluster {found:016x} instead of {known:016x}, and refuses this agent")
+                    .hint("check the endpoints and the agent's credentials"),
+            )),
             _ => Ok(()),
         }
     }
@@ -233,18 +233,26 @@ impl ClusterPin {
         let known = pinned.id;
         if known != found {
             if pinned.left.contains(&found) {
-                return Err(io::Error::other(format!(
-                    "it belongs to cluster {found:016x}, which the restored cluster {known:016x} has replaced; \
-                     stop that server, or stop the agent and remove its directory to return to it"
-                )));
+                return Err(io::Error::other(
+                    cause!(
+                        "it belongs to cluster {found:016x}, which the restored cluster {known:016x} has \
+                         replaced"
+                    )
+                    .hint("stop that server, or stop the agent and remove its directory to return to it"),
+                ));
             }
             let is_related = |id: &u64| *id == known || pinned.ancestors.contains(id);
             if known != 0 && !ancestors.iter().any(is_related) {
-                return Err(io::Error::other(format!(
-                    "it belongs to cluster {found:016x}, which was not restored from a backup of cluster \
-                     {known:016x}, of which this host has a copy; use the members of the original cluster, \
-                     or stop the agent and remove its directory to switch to another store"
-                )));
+                return Err(io::Error::other(
+                    cause!(
+                        "it belongs to cluster {found:016x}, which was not restored from a backup of \
+                         cluster {known:016x}, of which this host has a copy"
+                    )
+                    .hint(
+                        "use the members of the original cluster, or stop the agent and remove its \
+                         directory to switch to another store",
+                    ),
+                ));
             }
             pinned.move_to(found);
         }

@@ -8,7 +8,7 @@ use cfgstore_vocabulary::etcd::{self, EtcdError};
 use cfgstore_vocabulary::release_0_6;
 use tonic::{Code, Status};
 
-use crate::error::ErrorKind;
+use crate::error::{ADVICE_METADATA, ErrorKind};
 use crate::message::Message;
 use crate::violations::Violations;
 
@@ -34,6 +34,8 @@ pub(crate) struct Failure {
     pub text: String,
     /// The end of `text` that says what to do, or nothing.
     pub hint: String,
+    /// The topic of the general advice in `text`, if the server passes on an error of its own client.
+    pub advice_topic: Option<String>,
     /// Whether the connection is unusable.
     pub broken: bool,
     /// Details of a schema violation.
@@ -149,15 +151,15 @@ impl Failure {
             Some(EtcdError::Stopped) => Some(ErrorCode::Disconnected),
             _ => release_0_6::code_of_error(status),
         };
+        let advice_topic = status.metadata().get(ADVICE_METADATA);
         Failure {
             kind,
             code: code.or_else(implied_code),
             effect,
-            hint: match code {
-                // This text is a list of keys, fields and quotations from schemas.
-                Some(ErrorCode::SchemaViolation) => String::new(),
-                _ => Message::of_status(status).hint,
-            },
+            hint: Message::of_status(status).hint,
+            advice_topic: advice_topic
+                .and_then(|topic| topic.to_str().ok())
+                .map(str::to_owned),
             text: status.message().to_owned(),
             broken: false,
             violations: violations.unwrap_or_default(),
@@ -183,6 +185,7 @@ impl Failure {
             kind: ErrorKind::Unavailable,
             code: error.sent.then_some(ErrorCode::Disconnected),
             hint: String::new(),
+            advice_topic: None,
             effect: if error.sent { Unknown } else { NotDone },
             text: error.to_string(),
             broken: true,

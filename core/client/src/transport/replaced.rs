@@ -53,8 +53,7 @@ pub(crate) fn error(
             now.cluster_id
         )
     };
-    let message = format!(
-        "{what} cannot continue from revision {next_revision}: {why}; read the current state and continue from there"
-    );
+    let message = cause!("{what} cannot continue from revision {next_revision}: {why}")
+        .hint("read the current state and continue from there");
     Error::new(ErrorKind::Compacted, message)
 }

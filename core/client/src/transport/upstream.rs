@@ -209,8 +209,8 @@ pub fn is_not_sent(status: &Status) -> bool {
 
 fn not_connected(error: &Error) -> Response<Body> {
     if error.kind == ErrorKind::Unauthenticated {
-        let message = cause!("cfgstore agent").because(error.exact());
-        return message.into_status(Code::Unauthenticated).into_http();
+        let error = error.clone().explained("cfgstore agent");
+        return error.to_status(Code::Unauthenticated).into_http();
     }
     if error.kind == ErrorKind::Tls {
         let message = Message::new(TLS_FAILED).followed_by("", error.exact());

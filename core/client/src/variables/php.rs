@@ -71,9 +71,8 @@ pub fn items(setting: &str) -> impl Iterator<Item = &str> {
 /// Returns the error for a key of `cfgstore.env` that does not exist.
 pub fn missing(key: &str) -> Error {
     let key = quoted_key(key.as_bytes());
-    let message = format!(
-        "key {key} does not exist; store it with `cfgctl apply`, or name a full key such as /shop/env"
-    );
+    let message = cause!("key {key} does not exist")
+        .hint("store it with `cfgctl apply`, or name a full key such as /shop/env");
     Error::new(ErrorKind::NotFound, message)
 }
 
@@ -101,10 +100,8 @@ impl Variables {
         }
         // The parser's message may quote a secret, and this one can reach a page.
         if !matches!(Value::of_stored(value), Ok(Value::Object(_))) {
-            let message = format!(
-                "key {} is not a JSON object with distinct names; store a .env file with `cfgctl apply`",
-                quoted_key(key)
-            );
+            let message = cause!("key {} is not a JSON object with distinct names", quoted_key(key))
+                .hint("store a .env file with `cfgctl apply`");
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
         // Whatever the key is called, its members are treated like those of `env`, and keep their names.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use cfgstore_client::container::EXPORTED_FROM_VARIABLE;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::join_token::{self, VARIABLE as TOKEN_VARIABLE};
-use cfgstore_client::{Error, ErrorCode, ErrorKind, Result, Secret};
+use cfgstore_client::{Error, ErrorCode, ErrorKind, Result, Secret, cause};
 use cfgstore_host::agent::Agent;
 use cfgstore_host::host::mirror_writer::remove_mirrors;
 use cfgstore_join::{IdentityFolder, Kind, Node, Token, enroll, is_past_half_lifetime, local};
@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 
 use super::join::{self, describe_store_content};
 use super::settings::{is_autostarted, is_started_by_entrypoint};
-use super::wording::{JoinWarning, StartupError, request_error, token_rejected_error};
+use super::wording::{JoinWarning, StartupError, request_error_with_hint, token_rejected_error};
 use super::{Host, LOG, ServeResult};
 use crate::readiness;
 
@@ -57,7 +57,7 @@ pub(super) fn parse_environment_token() -> Result<Option<Token>> {
     };
     Token::parse(text.expose().as_bytes())
         .map(Some)
-        .map_err(|error| request_error(format!("{TOKEN_VARIABLE}: {}", error.message)))
+        .map_err(|error| request_error_with_hint(cause!("{TOKEN_VARIABLE}").because(error.exact())))
 }
 
 /// Returns the id of the environment's token, or `None` if there is no usable token.

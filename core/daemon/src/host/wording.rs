@@ -78,9 +78,10 @@ impl From<JoinError<'_>> for Error {
                 );
                 Error::new(ErrorKind::Unavailable, message.hint(enroll::MAJORITY_MOVED_HINT))
             }
-            JoinError::MemberOnlyFlag { flag } => request_error(format!(
-                "an application host cannot serve {flag}; start cfgstored without it, or use a token from `cfgctl token create member`"
-            )),
+            JoinError::MemberOnlyFlag { flag } => request_error_with_hint(
+                cause!("an application host cannot serve {flag}")
+                    .hint("start cfgstored without it, or use a token from `cfgctl token create member`"),
+            ),
             JoinError::ForeignAddress { host } => {
                 request_error_with_hint(cause!("{host} does not lead to this host").hint("correct --address"))
             }
@@ -89,9 +90,13 @@ impl From<JoinError<'_>> for Error {
                 environments,
             } => {
                 let migration_advice = environment_migration_advice(environments);
-                request_error(format!(
-                    "this host's store has {content} of its own. To join without them, run `cfgctl join` with --set-aside. To copy \
-                     keys into the cluster, also run `cfgctl snapshot save own.db` before and `cfgctl migrate --from own.db --force` after{migration_advice}"
+                request_error_with_hint(cause!("this host's store has {content} of its own").hint_after(
+                    ". ",
+                    format!(
+                        "To join without them, run `cfgctl join` with --set-aside. To copy keys into the \
+                         cluster, also run `cfgctl snapshot save own.db` before and `cfgctl migrate --from \
+                         own.db --force` after{migration_advice}"
+                    ),
                 ))
             }
             JoinError::MemberStillNeeded { name } => {
@@ -163,9 +168,9 @@ pub(super) enum LeaveError {
 impl From<LeaveError> for Error {
     fn from(refusal: LeaveError) -> Error {
         match refusal {
-            LeaveError::ManualCluster => {
-                request_error("flags choose this host's cluster; remove them, and restart cfgstored")
-            }
+            LeaveError::ManualCluster => request_error_with_hint(
+                cause!("flags choose this host's cluster").hint("remove them, and restart cfgstored"),
+            ),
             LeaveError::TokenInEnvironment => request_error_with_hint(
                 cause!("cfgstored has {TOKEN_VARIABLE}, and would join again at once")
                     .hint("remove that variable, restart cfgstored, and repeat the command"),
@@ -271,36 +276,41 @@ pub(super) enum CommandError<'a> {
 impl From<CommandError<'_>> for Error {
     fn from(error: CommandError<'_>) -> Error {
         match error {
-            CommandError::MalformedRequest => {
-                request_error("the request is malformed; use a cfgctl of the server's version")
-            }
-            CommandError::UnknownCall => {
-                request_error("the server does not know this call; restart it after an upgrade")
-            }
-            CommandError::NoStore => request_error("this host has no store; run this on a member"),
-            CommandError::AlreadyInCluster => request_error(
-                "this host already belongs to a cluster; add others to it with `cfgctl token create`. To change the \
-                 address of its only member, run `cfgctl backup create` and `cfgctl backup restore --address ADDRESS --name NAME`",
+            CommandError::MalformedRequest => request_error_with_hint(
+                cause!("the request is malformed").hint("use a cfgctl of the server's version"),
             ),
+            CommandError::UnknownCall => request_error_with_hint(
+                cause!("the server does not know this call").hint("restart it after an upgrade"),
+            ),
+            CommandError::NoStore => {
+                request_error_with_hint(cause!("this host has no store").hint("run this on a member"))
+            }
+            CommandError::AlreadyInCluster => {
+                request_error_with_hint(cause!("this host already belongs to a cluster").hint(
+                    "add others to it with `cfgctl token create`. To change the address of its only member, \
+                     run `cfgctl backup create` and `cfgctl backup restore --address ADDRESS --name NAME`",
+                ))
+            }
             CommandError::CertificateTtlOutOfRange => {
                 request_error("--certificate-ttl must be between 10s and 3650d")
             }
-            CommandError::RestoreInManualCluster => {
-                request_error("flags choose this host's cluster; use `cfgctl snapshot restore`")
-            }
+            CommandError::RestoreInManualCluster => request_error_with_hint(
+                cause!("flags choose this host's cluster").hint("use `cfgctl snapshot restore`"),
+            ),
             CommandError::CreateInManualCluster => {
                 request_error("this store belongs to a cluster that was set up with flags")
             }
             CommandError::StoreHasAlarm => {
-                request_error("the store accepts no writes; see `cfgctl alarm list`")
+                request_error_with_hint(cause!("the store accepts no writes").hint("see `cfgctl alarm list`"))
             }
             CommandError::StoreHasData => request_error_with_hint(
                 cause!("this store has data and serves it, so nothing was changed")
                     .hint("`cfgctl start-fresh` is only for a store that serves no data"),
             ),
-            CommandError::WouldLockOutClients { url, flag } => request_error(format!(
-                "a cluster requires authentication, which would lock out the clients of {url}; start cfgstored with {flag} first"
-            )),
+            CommandError::WouldLockOutClients { url, flag } => request_error_with_hint(
+                cause!("a cluster requires authentication, which would lock out the clients of {url}")
+                    .hint(format!("start cfgstored with {flag} first")),
+            ),
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::value::{Value, join_path};
 use crate::wording::ini::IniPrintError;
 
 fn print_error(path: &str, reason: IniPrintError) -> PrintError {
-    PrintError::new(path, format!("{reason}; use another format"))
+    PrintError::new(path, reason)
 }
 
 pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
@@ -56,10 +56,8 @@ fn print_members(path: &str, members: &[(String, Value)], out: &mut String) -> R
         // time.
         print_member(name, value, out).map_err(|error| {
             let separator = if error.path.is_empty() { "" } else { "." };
-            PrintError::new(
-                format!("{}{separator}{}", join_path(path, name), error.path),
-                error.message,
-            )
+            let path = format!("{}{separator}{}", join_path(path, name), error.path);
+            PrintError { path, ..error }
         })?;
     }
     Ok(())

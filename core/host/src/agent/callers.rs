@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use cfgstore_client::upstream::{AUTHENTICATE, not_sent};
+use cfgstore_client::{Message, cause};
 use cfgstore_server_base::audit::{AuditLog, Event};
 use cfgstore_store::Caller;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use tonic::Status;
 use tonic::codegen::http::{HeaderMap, HeaderValue};
+use tonic::{Code, Status};
 
 use super::rights::Standing;
 use crate::grpc::credentials::{LOCAL_USER, ROLES};
@@ -54,21 +55,21 @@ impl Callers {
             Some(LocalAccess::Rule(rule)) => Some(rule),
             Some(LocalAccess::Refused) | None => None,
         };
-        let refuse = |reason: &str| {
+        let refuse = |reason: Message| {
             let caller = Caller {
                 local_user: rule.map(|rule| rule.name.clone()),
                 address: peer.address.as_deref().map(str::to_owned),
                 ..Caller::default()
             };
-            let status = Status::permission_denied(reason);
+            let status = reason.into_status(Code::PermissionDenied);
             self.audit
                 .record(Event::Refusal, &caller, path, "", Some(&status));
             status
         };
         let rights = match self.standing.get() {
             Standing::Admitted(rights) => rights,
-            Standing::Refused(reason) => return Err(refuse(&format!("cfgstore agent: {reason}"))),
-            Standing::Unreachable(reason, code) => return Err(not_sent(&reason, code)),
+            Standing::Refused(reason) => return Err(refuse(cause!("cfgstore agent: {reason}"))),
+            Standing::Unreachable(reason, code) => return Err(not_sent(reason, code)),
             Standing::Unknown => return Err(not_sent("no member has responded yet", None)),
         };
         let token = TOKEN_HEADERS
@@ -80,15 +81,15 @@ impl Callers {
             headers.insert(TOKEN_HEADERS[0], token);
             return Ok(Admission::WhileAuthIsEnabled);
         }
-        let rule = rule.ok_or_else(|| refuse(NO_RULE))?;
+        let rule = rule.ok_or_else(|| refuse(NO_RULE.into()))?;
         // Servers that would ignore the header report no roles.
         if let Some(reason) = rights.refusal_of(rule) {
-            return Err(refuse(&reason));
+            return Err(refuse(reason.into()));
         }
         // Only a web server's user gets this far at etcd, which would let it administer with the agent's rights.
         if rights.is_etcd && rpc::properties(path).needs == Needs::Root {
             return Err(refuse(
-                "cfgstore: a web server's user administers nothing; use sudo",
+                cause!("cfgstore: a web server's user administers nothing").hint("use sudo"),
             ));
         }
         headers.insert(ROLES, list(&rights.roles_of(rule)));
@@ -107,9 +108,9 @@ impl Callers {
             standing
                 .wait_until(|now| !matches!(now, Standing::Admitted(rights) if rights.auth_enabled))
                 .await;
-            Status::unavailable(
-                "cfgstore agent: the members may no longer check this call's token; repeat the call",
-            )
+            cause!("cfgstore agent: the members may no longer check this call's token")
+                .hint("repeat the call")
+                .into_status(Code::Unavailable)
         }
     }
 }

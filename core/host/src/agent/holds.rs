@@ -149,7 +149,7 @@ impl Holder for RemoteHolder {
             match client.lease_revoke(lease).await {
                 // Another attempt would be refused too. The lease expires by itself.
                 Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::Unauthenticated) => Ok(()),
-                revoked => revoked.map_err(|error| error.exact().into_status(Code::Unavailable)),
+                revoked => revoked.map_err(|error| error.to_status(Code::Unavailable)),
             }
         })
         .await
@@ -220,7 +220,7 @@ impl Holds {
 /// Converts the error of a call to the members. A timeout becomes `Unavailable`, because it does not imply
 /// that another client holds the lock.
 fn refused(error: &Error) -> HoldEnd {
-    let failed = |code| HoldEnd::Failed(error.exact().into_status(code));
+    let failed = |code| HoldEnd::Failed(error.to_status(code));
     match error.kind {
         // The client adds the lock's name and the advice.
         ErrorKind::LockLost => HoldEnd::Lost("its lease ended during the wait".to_owned()),

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use cfgstore_client::cause;
 use cfgstore_client::upstream::Forwarder;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_server_base::errors;
@@ -12,10 +13,10 @@ use cfgstore_server_base::stop::Stop;
 use futures_util::FutureExt;
 use http_body_util::{BodyExt, Full, Limited};
 use prost::Message;
-use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::codegen::http::{HeaderMap, Response, request};
+use tonic::{Code, Status};
 
 use super::callers::Callers;
 use super::remote_source::Shared;
@@ -53,12 +54,12 @@ impl Proxy {
         let path = match head.uri.path_and_query() {
             Some(path) if rpc::is_forwarded(path.path()) => path,
             _ => {
-                let text = format!(
-                    "cfgstore agent: {} is not forwarded, because this agent does not know the call; send it to a member \
-                     directly",
+                let text = cause!(
+                    "cfgstore agent: {} is not forwarded, because this agent does not know the call",
                     head.uri.path()
-                );
-                return Err(Status::unimplemented(text));
+                )
+                .hint("send it to a member directly");
+                return Err(text.into_status(Code::Unimplemented));
             }
         };
         let admission = self.callers.admit(path.path(), peer, &mut head.headers)?;

@@ -497,7 +497,7 @@ impl RemoteSource {
         let was_paused = std::mem::replace(&mut self.is_paused, true);
         match standing {
             Standing::Unknown => {}
-            Standing::Unreachable(reason, _) => self.fall_back(reason, mirrors),
+            Standing::Unreachable(reason, _) => self.fall_back(reason.to_string(), mirrors),
             Standing::Refused(reason) => {
                 // Members refuse nobody while authentication is off.
                 let nothing = Rights {

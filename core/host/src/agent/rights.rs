@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_client::upstream::TLS_FAILED;
-use cfgstore_client::{Client, Error, ErrorCode, ErrorKind};
+use cfgstore_client::{Client, Error, ErrorCode, ErrorKind, Message};
 use cfgstore_mirror::KeyRanges;
 use cfgstore_proto::cfgstore::v1::{HostKeys, ReadableRange, RoleAccess, WatchAccessResponse};
-use prost::Message;
+use prost::Message as _;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
@@ -37,7 +37,7 @@ pub(super) enum Standing {
     /// The members reject the agent's credentials, for the given reason. It may read nothing.
     Refused(String),
     /// No member responds. The last known rights continue to apply to the data that the host has.
-    Unreachable(String, Option<ErrorCode>),
+    Unreachable(Message, Option<ErrorCode>),
 }
 
 /// Keeps `standing` and `keys` current. Never returns.
@@ -81,7 +81,8 @@ pub(super) async fn follow(
                     ErrorKind::Tls => (TLS_FAILED, error.code.or(Some(ErrorCode::TlsFailed))),
                     _ => ("", error.code),
                 };
-                standing.set_if_changed(Standing::Unreachable(format!("{prefix}{}", error.message), code));
+                let reason = Message::ending_in(&format!("{prefix}{error}"), &error.exact().hint);
+                standing.set_if_changed(Standing::Unreachable(reason, code));
                 (backoff * 2).min(MAX_BACKOFF)
             }
         };

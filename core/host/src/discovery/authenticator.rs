@@ -12,6 +12,7 @@
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use cfgstore_client::cause;
 use cfgstore_client::host::Subject;
 use cfgstore_client::upstream::AUTHENTICATE;
 use cfgstore_common::IgnorePoison;
@@ -308,9 +309,9 @@ impl TokenCaller {
     /// clients.
     fn check_auth_enabled(&self) -> Result<(), Status> {
         if self.host.role.is_auth_enabled() != Some(true) {
-            return Err(Status::unavailable(
-                "authentication has been disabled; repeat the request",
-            ));
+            return Err(cause!("authentication has been disabled")
+                .hint("repeat the request")
+                .into_status(Code::Unavailable));
         }
         Ok(())
     }

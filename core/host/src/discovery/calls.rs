@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cfgstore_client::cause;
 use cfgstore_client::services::{Health, Instance, Query, Registration};
 use cfgstore_discovery::{Caller, Discovery};
 use cfgstore_proto::cfgstore::v1 as pb;
@@ -31,9 +32,9 @@ const MAX_MESSAGE_BYTES: usize = 64 << 10;
 
 /// Returns the error for a call that did not arrive at the host's socket.
 pub fn not_local_error() -> Status {
-    Status::failed_precondition(
-        "cfgstore: services belong to a host, so this call needs the unix socket of that host's cfgstored; run an agent there",
-    )
+    cause!("cfgstore: services belong to a host, so this call needs the unix socket of that host's cfgstored")
+        .hint("run an agent there")
+        .into_status(Code::FailedPrecondition)
 }
 
 impl Backend for Arc<HostServices> {

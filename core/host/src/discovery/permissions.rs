@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use cfgstore_client::cause;
 use cfgstore_common::IgnorePoison;
 use cfgstore_discovery::Caller;
 use cfgstore_mirror::KeyRanges;
@@ -150,9 +151,9 @@ fn is_outage(status: &Status) -> bool {
 async fn fetch_permissions(caller: &dyn Caller) -> Result<Arc<PermittedKeys>, Status> {
     let response = caller.call("/cfgstore.v1.Access/Identity", Bytes::new()).await;
     let response = response.map_err(|status| match status.code() {
-        Code::Unimplemented => Status::failed_precondition(
-            "cfgstore: etcd does not report a user's permissions; call without a login",
-        ),
+        Code::Unimplemented => cause!("cfgstore: etcd does not report a user's permissions")
+            .hint("call without a login")
+            .into_status(Code::FailedPrecondition),
         _ => status,
     })?;
 

@@ -16,6 +16,7 @@ pub mod unread;
 
 use std::sync::Arc;
 
+use cfgstore_client::cause;
 use cfgstore_server_base::metrics::Calls;
 use cfgstore_server_base::trace::Tracer;
 use futures_util::FutureExt;
@@ -115,7 +116,9 @@ fn withdrawal(rpc: &Rpc, peer: &Peer) -> Option<futures_util::future::BoxFuture<
         return None;
     };
     let ended = |()| {
-        Status::unavailable("cfgstore: the environments of this unix user have changed; repeat the call")
+        cause!("cfgstore: the environments of this unix user have changed")
+            .hint("repeat the call")
+            .into_status(Code::Unavailable)
     };
     (rpc.long_running && !rpc.path.starts_with("/cfgstore.v1.Agent/"))
         .then(|| rule.wait_for_role_loss().map(ended).boxed())

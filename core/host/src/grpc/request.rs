@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
+use cfgstore_client::cause;
 use cfgstore_server_base::framing::{HEAD_BYTES, Streaming};
 use cfgstore_store::Caller;
 use futures_util::StreamExt;
@@ -91,9 +92,9 @@ impl<B: Body<Data = Bytes, Error: Into<StdError>> + Send + Unpin + 'static> Read
     pub fn new(headers: &HeaderMap, body: B, max_message_bytes: usize) -> Result<Reader<B>, Status> {
         let encoding = headers.get(&GRPC_ENCODING).filter(|name| *name != "identity");
         if let Some(encoding) = encoding.filter(|name| *name != "gzip") {
-            let text =
-                format!("cfgstore: the encoding {encoding:?} is not supported; use gzip or no compression");
-            let mut status = Status::unimplemented(text);
+            let text = cause!("cfgstore: the encoding {encoding:?} is not supported")
+                .hint("use gzip or no compression");
+            let mut status = text.into_status(Code::Unimplemented);
             let supported = MetadataValue::from_static("gzip,identity");
             status.metadata_mut().insert("grpc-accept-encoding", supported);
             return Err(status);

@@ -16,6 +16,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use cfgstore_client::cause;
 use cfgstore_common::IgnorePoison;
 use cfgstore_server_base::errors;
 use cfgstore_server_base::framing::trailers;
@@ -23,7 +24,7 @@ use http_body::{Body, Frame};
 use prost::Message;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 use crate::net::budget::{ConnectionBytes, MemoryBudget, Share};
 use crate::net::http2::PIECE_BYTES;
@@ -37,10 +38,15 @@ pub const MAX_RESPONSE_BYTES: usize = 256 << 20;
 pub fn bounded<M: Message>(response: M, is_read: bool) -> Result<Response<M>, Status> {
     let bytes = response.encoded_len();
     if bytes > MAX_RESPONSE_BYTES {
-        return Err(Status::resource_exhausted(format!(
-            "cfgstore: the response has {bytes} bytes, and at most {MAX_RESPONSE_BYTES} are sent in one message: ask for fewer keys at a time, \
-             or use RangeStream; writes of the same request were carried out"
-        )));
+        return Err(cause!(
+            "cfgstore: the response has {bytes} bytes, and at most {MAX_RESPONSE_BYTES} are sent in one \
+             message"
+        )
+        .hint_after(
+            ": ",
+            "ask for fewer keys at a time, or use RangeStream; writes of the same request were carried out",
+        )
+        .into_status(Code::ResourceExhausted));
     }
     let mut response = Response::new(response);
     if let Some(large) = LargeMessage::of(bytes, is_read) {

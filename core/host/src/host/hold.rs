@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cfgstore_client::{LockRefusal, ReadWriteClaim, locks_contend, locks_may_mismatch};
+use cfgstore_client::{LockRefusal, ReadWriteClaim, cause, locks_contend, locks_may_mismatch};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_server_base::framing::Streaming;
 use cfgstore_server_base::stop::Stop;
@@ -21,7 +21,7 @@ use pb::hold_response::Response as HoldResponse;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 use super::handover::{Handover, HeldLock};
 use super::metrics::HostMetrics;
@@ -314,8 +314,9 @@ impl HoldStream {
                 return end;
             }
             if self.responses.capacity() <= FINAL_RESPONSES {
-                let reason = "cfgstore: too many checks of a lock; read each response before the next check";
-                return HoldEnd::Failed(Status::resource_exhausted(reason));
+                let reason = cause!("cfgstore: too many checks of a lock")
+                    .hint("read each response before the next check");
+                return HoldEnd::Failed(reason.into_status(Code::ResourceExhausted));
             }
             // The response must be queued together with this change, so nothing is awaited between them.
             self.asked_at = Instant::now();
@@ -375,8 +376,9 @@ impl HoldStream {
                 Some(HoldRequest::Check(_)) => return Ok(()),
                 Some(HoldRequest::Release(_)) => return Err(HoldEnd::Released),
                 Some(HoldRequest::Acquire(_) | HoldRequest::Resume(_)) => {
-                    let reason = "cfgstore: this stream has its lock already; open another for another lock";
-                    return Err(HoldEnd::Failed(Status::failed_precondition(reason)));
+                    let reason = cause!("cfgstore: this stream has its lock already")
+                        .hint("open another for another lock");
+                    return Err(HoldEnd::Failed(reason.into_status(Code::FailedPrecondition)));
                 }
                 // Ignore unknown requests from newer clients.
                 None => {}

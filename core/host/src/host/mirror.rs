@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use cfgstore_client::Message;
 use cfgstore_mirror::{PublishError, Reader};
 use cfgstore_proto::cfgstore::v1::StatusResponse;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
@@ -20,7 +21,7 @@ use cfgstore_server_base::start_error::StartError;
 use cfgstore_store::State;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot, watch};
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::lender::Lender;
 use super::member_changes::are_mirrored_keys_unchanged_since;
@@ -165,7 +166,8 @@ impl Mirror {
         self.ensure_open().await.map_err(Status::unavailable)?;
         let dir = self.dir();
         let dir = dir.ok_or_else(|| Status::unavailable("the host has no space for its mirror"))?;
-        Reader::open(&dir).map_err(|error| Status::unavailable(error.to_string()))
+        Reader::open(&dir)
+            .map_err(|error| Message::ending_in(&error, error.hint()).into_status(Code::Unavailable))
     }
 
     /// Returns a future that completes when the main mirror next changes.

@@ -3,14 +3,15 @@
 //! Only root and the server's user may make them, on the host's socket. They are passed to the [`Supervisor`], the
 //! program that runs this server.
 
+use cfgstore_client::cause;
 use cfgstore_server_base::audit::Event;
 use cfgstore_server_base::errors;
 use cfgstore_server_base::supervisor::{LocalCall, Supervisor};
 use http_body_util::{BodyExt, Limited};
 use tokio::sync::oneshot;
-use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::request::Parts;
+use tonic::{Code, Status};
 
 use crate::host::rules::LocalAccess;
 use crate::net::caller::{self, Peer};
@@ -28,9 +29,9 @@ pub(super) async fn call(supervisor: &Supervisor, head: &Parts, body: &mut Body)
     let audit = supervisor.audit.clone();
     // An owner is a process of root or of the server's user.
     if !peer.is_unix || peer.local != Some(LocalAccess::Owner) {
-        let status = Status::permission_denied(
-            "only root and the server's user may do this, on the host itself; use sudo",
-        );
+        let status = cause!("only root and the server's user may do this, on the host itself")
+            .hint("use sudo")
+            .into_status(Code::PermissionDenied);
         audit.record(Event::Refusal, &caller, &path, "", Some(&status));
         return Err(status);
     }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use cfgstore_client::blocking::{self, Client};
 use cfgstore_client::paths::Layers;
 use cfgstore_client::{
-    Change, ChangeBatch, ChangeKind, Error, ErrorKind, Result, StoreRevision, WatchOptions,
+    Change, ChangeBatch, ChangeKind, Error, ErrorKind, Result, StoreRevision, WatchOptions, cause,
 };
 
 use super::SharedJournal;
@@ -273,8 +273,11 @@ impl NameWatch {
                 return Ok(());
             };
             if batch.is_state && self.baseline.lacks_keys {
-                let message = "the watch cannot tell what has changed since this client read its keys: that history \
-                    is gone, and the keys were too many to remember; read them again, and start a new watch";
+                let message = cause!(
+                    "the watch cannot tell what has changed since this client read its keys: that history \
+                     is gone, and the keys were too many to remember"
+                )
+                .hint("read them again, and start a new watch");
                 return Err(Error::new(ErrorKind::Compacted, message));
             }
             self.pending_position = if batch.is_state { position } else { batch.revision };

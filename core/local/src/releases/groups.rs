@@ -12,7 +12,7 @@
 use std::fmt::Write;
 use std::path::PathBuf;
 
-use cfgstore_client::{Error, ErrorKind, Result};
+use cfgstore_client::{Error, ErrorKind, Result, cause};
 use cfgstore_flags::hash_of_subject;
 use cfgstore_releases::subjects::Subject;
 use cfgstore_releases::{Group, MAX_RELEASES, Share, StepOnHost};
@@ -28,7 +28,8 @@ pub const MAX_SUBJECT_BYTES: usize = 4_096;
 /// Refuses a subject that is too long.
 pub fn check_subject(subject: &[u8]) -> Result<()> {
     if subject.len() > MAX_SUBJECT_BYTES {
-        let message = format!("a subject has at most {MAX_SUBJECT_BYTES} bytes; pass the id of the user");
+        let message =
+            cause!("a subject has at most {MAX_SUBJECT_BYTES} bytes").hint("pass the id of the user");
         return Err(Error::new(ErrorKind::TooLarge, message));
     }
     Ok(())

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use cfgstore_client::host::HostPaths;
-use cfgstore_client::{Address, Error, ErrorKind};
+use cfgstore_client::{Address, Error, ErrorKind, cause};
 use cfgstore_mirror::boot_ms;
 
 use super::{SILENT_MS, Source, millis, open};
@@ -71,11 +71,11 @@ impl Source {
 
         match probe {
             Err(error) if is_outage(&error) => {
-                let message = format!(
-                    "nothing was sent, because the store has been unreachable for more than {:.1} s; try again \
-                     later, and run `cfgctl doctor` on this host",
+                let message = cause!(
+                    "nothing was sent, because the store has been unreachable for more than {:.1} s",
                     timeout.as_secs_f64()
-                );
+                )
+                .hint("try again later, and run `cfgctl doctor` on this host");
                 Err(Error::new(error.kind, message).with_code(error.code))
             }
             Err(error) if error.kind == ErrorKind::Canceled => Err(error),
@@ -160,7 +160,8 @@ impl Source {
                 let socket = self.socket.display();
                 Error::new(
                     kind,
-                    format!("the server at {socket} is not serving; start cfgstored, or run `cfgctl doctor`"),
+                    cause!("the server at {socket} is not serving")
+                        .hint("start cfgstored, or run `cfgctl doctor`"),
                 )
             })
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use cfgstore_client::environment::{MAX_VARIABLES, without_variables};
 use cfgstore_client::paths::{Place, TreePlaces, tree};
-use cfgstore_client::{Error, ErrorKind, KeyValue, Range, RangeResult, Result};
+use cfgstore_client::{Error, ErrorKind, KeyValue, Range, RangeResult, Result, cause};
 use cfgstore_mirror::KeyPrefix;
 
 use super::layered::LayeredReads;
@@ -181,8 +181,8 @@ fn listed_entry(layered: &LayeredReads, by_key: &EntriesByKey, places: &[Place])
 }
 
 fn old_template_error() -> Error {
-    let message =
-        "the references of a variable are not resolved at an earlier revision; read the present one";
+    let message = cause!("the references of a variable are not resolved at an earlier revision")
+        .hint("read the present one");
     Error::new(ErrorKind::Unsupported, message)
 }
 

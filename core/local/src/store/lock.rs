@@ -10,7 +10,7 @@ use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
 use cfgstore_client::blocking::{self, Lock};
-use cfgstore_client::{Error, ErrorKind, Result, Txn};
+use cfgstore_client::{Error, ErrorKind, Result, Txn, cause};
 use cfgstore_common::IgnorePoison;
 
 use super::Store;
@@ -163,7 +163,8 @@ impl HeldLock {
             LockState::Held(lock) => lock,
             other => {
                 *state = other;
-                let message = "another call is upgrading or downgrading this lock; wait until it returns";
+                let message = cause!("another call is upgrading or downgrading this lock")
+                    .hint("wait until it returns");
                 return Err(match *state {
                     LockState::Released(_) => released_error(),
                     _ => Error::new(ErrorKind::InvalidArgument, message),

@@ -9,7 +9,8 @@ use cfgstore_client::blocking::Client;
 use cfgstore_client::paths::Layers;
 use cfgstore_client::seal::Keyring;
 use cfgstore_client::{
-    Address, Error, ErrorKind, ForkLocal, Options, RESERVED_PREFIX, Range, RangeResult, Result, StoreRevision,
+    Address, Error, ErrorKind, ForkLocal, Options, RESERVED_PREFIX, Range, RangeResult, Result,
+    StoreRevision, cause,
 };
 use cfgstore_mirror::{KeyPrefix, Snapshot};
 use cfgstore_os::effective_user_id;
@@ -153,8 +154,10 @@ impl Shared {
             state.source_user = effective_user_id();
         }
         if state.source.is_none() && reads.release != ReleaseMode::Off {
-            let message = "only reads from the mirror take part in releases; use an agent (\"agent:\" before the \
-                members' address) without linearizable reads, or leave the option release off";
+            let message = cause!("only reads from the mirror take part in releases").hint(
+                "use an agent (\"agent:\" before the members' address) without linearizable reads, or leave \
+                 the option release off",
+            );
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
         let layers = reads.layers.filter(|layers| layers.prefixes().len() > 1);
@@ -324,10 +327,9 @@ impl Shared {
             u64::MAX => "was never known to be current".to_owned(),
             _ => format!("was last known to be current {age:.1?} ago"),
         };
-        let message = format!(
-            "this host's copy of the configuration {age}, and the maximum staleness is {limit:.1?}; check the \
-             agent, or remove the limit to read the last known configuration"
-        );
+        let message =
+            cause!("this host's copy of the configuration {age}, and the maximum staleness is {limit:.1?}")
+                .hint("check the agent, or remove the limit to read the last known configuration");
         Err(Error::new(ErrorKind::Unavailable, message))
     }
 

@@ -115,7 +115,13 @@ fn several_keys_open_and_the_primary_one_seals() {
     keyring.drop_key("2026-11").unwrap();
     assert_eq!(keyring.open(KEY, &new).unwrap(), b"new");
     assert!(matches!(keyring.open(KEY, &old), Err(SealError::MissingKey { id, .. }) if id == "2026-11"));
-    assert!(keyring.drop_key("2026-12").unwrap_err().contains("primary"));
+    assert!(
+        keyring
+            .drop_key("2026-12")
+            .unwrap_err()
+            .to_string()
+            .contains("primary")
+    );
 }
 
 #[test]

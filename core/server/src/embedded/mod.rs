@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Once};
 
 use cfgstore_client::blocking::{Client, Mode};
 use cfgstore_client::host::HostPaths;
-use cfgstore_client::{Address, Error, ErrorKind, Options, Result};
+use cfgstore_client::{Address, Error, ErrorKind, Options, Result, cause};
 use cfgstore_common::IgnorePoison;
 use cfgstore_replica::OpenError;
 use cfgstore_server_base::start_error::StartError;
@@ -113,13 +113,16 @@ impl MemberUse {
         let mut members = lock_members();
         let process = std::process::id();
         if members.process != 0 && members.process != process {
-            let message = format!(
-                "cannot start the member in {}: this process was forked from one that ran a member, process {}; \
-                 connect to that member at unix://{}, or restart this process with exec",
+            let message = cause!(
+                "cannot start the member in {}: this process was forked from one that ran a member, process \
+                 {}",
                 directory.display(),
-                members.process,
+                members.process
+            )
+            .hint(format!(
+                "connect to that member at unix://{}, or restart this process with exec",
                 HostPaths::new(directory).socket().display()
-            );
+            ));
             return Err(Error::new(ErrorKind::Unsupported, message));
         }
         members.process = process;

@@ -125,10 +125,12 @@ async fn create_session(ctx: &Context, caller: &mut Caller, person: Person) -> R
         if person.roles.is_empty() {
             return Err(Status::permission_denied(person.without_roles));
         }
-        return Err(Status::permission_denied(format!(
-            "cfgstore: the roles for your groups do not exist: {}; ask an administrator to add them",
+        return Err(cause!(
+            "cfgstore: the roles for your groups do not exist: {}",
             Vec::from_iter(person.roles).join(", ")
-        )));
+        )
+        .hint("ask an administrator to add them")
+        .into_status(Code::PermissionDenied));
     }
 
     names::store_display_name(ctx, &user, Some(&name)).await;
@@ -176,7 +178,7 @@ pub(super) async fn set_user_roles(
         }
     }
     Err(errors::contention(
-        "your user was changed during the login; try again",
+        cause!("your user was changed during the login").hint("try again"),
     ))
 }
 

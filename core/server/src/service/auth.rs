@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cfgstore_client::cause;
 use cfgstore_host::grpc::unread::bounded;
 use cfgstore_host::grpc::{Reply, Request, keys_text};
 use cfgstore_host::host::mirror::Mirror;
@@ -9,7 +10,7 @@ use cfgstore_proto::authpb::{self, permission::Type};
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_server_base::errors;
 use cfgstore_store::{Access, AuthCommand, AuthError, KeyRange, Permission, PermissionKind, ROOT, Secret};
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 use crate::admission;
 use crate::context::Context;
@@ -236,10 +237,11 @@ impl Auth {
         // The store would drop the password, as etcd does.
         if has_no_password && !is_empty {
             request.describe(|_| object(&command));
-            return Err(Status::invalid_argument(
-                "this user was created without a password and cannot get one; add another user with a password, and \
-                 grant it the same roles",
-            ));
+            return Err(
+                cause!("this user was created without a password and cannot get one")
+                    .hint("add another user with a password, and grant it the same roles")
+                    .into_status(Code::InvalidArgument),
+            );
         }
         let header = self.change(&request, command).await?;
         Ok(Response::new(pb::AuthUserChangePasswordResponse { header }))

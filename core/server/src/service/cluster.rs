@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use cfgstore_client::{ANCESTORS_HEADER, LEADER_HEADER};
+use cfgstore_client::{ANCESTORS_HEADER, LEADER_HEADER, cause};
 use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_replica::MemberInfo;
 use cfgstore_server_base::errors;
 use tonic::codegen::http::Uri;
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 use crate::context::Context;
 
@@ -36,10 +36,11 @@ impl Cluster {
     fn check_urls_are_free(&self) -> Result<(), Status> {
         match self.0.config.node {
             None => Ok(()),
-            Some(_) => Err(Status::failed_precondition(
-                "cfgstore: this cluster gets its members from `cfgctl join`; to give one another address, run `cfgctl \
-                 join --address ADDRESS` on it",
-            )),
+            Some(_) => Err(
+                cause!("cfgstore: this cluster gets its members from `cfgctl join`")
+                    .hint("to give one another address, run `cfgctl join --address ADDRESS` on it")
+                    .into_status(Code::FailedPrecondition),
+            ),
         }
     }
 
@@ -101,9 +102,11 @@ fn peer_urls(mut urls: Vec<String>, needs_tls: bool) -> Result<Vec<String>, Stat
         return Err(errors::invalid_urls());
     }
     if needs_tls && !urls.iter().all(|url| url.starts_with("https://")) {
-        return Err(Status::invalid_argument(
-            "cfgstore: a member with --secure sends its data only over TLS; give a peer URL with https://",
-        ));
+        return Err(
+            cause!("cfgstore: a member with --secure sends its data only over TLS")
+                .hint("give a peer URL with https://")
+                .into_status(Code::InvalidArgument),
+        );
     }
     urls.sort();
     Ok(urls)

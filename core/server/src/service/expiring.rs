@@ -3,9 +3,10 @@
 //! Together with their old revisions, expiring keys may use as much of the store's quota as stays free. So they never
 //! raise the alarm of a full store, and use at most half of the room that the other keys leave.
 
+use cfgstore_client::cause;
 use cfgstore_common::is_key_lease;
 use cfgstore_store::{Put, State};
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::context::{Context, PUT_COST_BYTES};
 use crate::tasks::compactor;
@@ -81,8 +82,10 @@ pub(super) async fn check_expiring_quota(ctx: &Context, cost_bytes: usize) -> Re
     } else {
         "store less or for a shorter time, delete some, or raise --quota-backend-bytes"
     };
-    Err(Status::resource_exhausted(format!(
-        "cfgstore: the quota for keys with a TTL is used up: they use {used} bytes, and about as much must stay free \
-         for configuration ({free} bytes are); {remedy}"
-    )))
+    Err(cause!(
+        "cfgstore: the quota for keys with a TTL is used up: they use {used} bytes, and about as much must \
+         stay free for configuration ({free} bytes are)"
+    )
+    .hint(remedy)
+    .into_status(Code::ResourceExhausted))
 }

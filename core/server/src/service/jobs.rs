@@ -1,7 +1,8 @@
 //! Admits new jobs to the work queues of cfgstore's clients.
 
+use cfgstore_client::cause;
 use cfgstore_store::State;
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// Checks that there is room for a job.
 ///
@@ -12,8 +13,9 @@ pub(super) fn check_room(state: &State, cost_bytes: usize, quota_bytes: u64) -> 
     if live_bytes + cost_bytes as u64 <= quota_bytes / 2 {
         return Ok(());
     }
-    Err(Status::resource_exhausted(
-        "cfgstore: with this job, live keys would use more than half of the quota; let workers complete jobs, \
-         or raise --quota-backend-bytes",
-    ))
+    Err(
+        cause!("cfgstore: with this job, live keys would use more than half of the quota")
+            .hint("let workers complete jobs, or raise --quota-backend-bytes")
+            .into_status(Code::ResourceExhausted),
+    )
 }

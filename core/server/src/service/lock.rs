@@ -3,6 +3,7 @@
 use std::pin::pin;
 use std::sync::Arc;
 
+use cfgstore_client::cause;
 use cfgstore_host::grpc::{Call, Reply, Request, Streaming};
 use cfgstore_proto::cfgstore::v1::take_response::State;
 use cfgstore_proto::cfgstore::v1::{LockHolders, TakeRequest, TakeResponse};
@@ -12,7 +13,7 @@ use cfgstore_store::{Command, DeleteRange, LeaseGrant};
 use futures_util::{FutureExt, StreamExt, stream};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 use crate::admission::Guard;
 use crate::context::{Context, Done};
@@ -64,9 +65,9 @@ impl Locks {
             return Err(errors::empty_key());
         }
         if request.lease == 0 {
-            return Err(Status::invalid_argument(
-                "cfgstore: the lease of a lock needs an id; choose a random one",
-            ));
+            return Err(cause!("cfgstore: the lease of a lock needs an id")
+                .hint("choose a random one")
+                .into_status(Code::InvalidArgument));
         }
         // The task outlives a client that disconnects, to withdraw its entry. It sends at most two responses.
         let (sender, mut responses) = mpsc::channel(2);

@@ -25,7 +25,7 @@ use cfgstore_store::{
 };
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 use crate::admission::Guard;
 use crate::context::{Context, Done, PUT_COST_BYTES};
@@ -221,10 +221,7 @@ async fn refuse_other_kind(ctx: &Context, caller: &Caller, entry: QueueEntry) ->
     };
     // If this fails, the revocation of the lease removes the entry.
     let _ = Box::pin(withdraw(ctx, caller.clone(), &entry)).await;
-    Err(Status::invalid_argument(format!(
-        "cfgstore: {}",
-        kind.in_use_message()
-    )))
+    Err(errors::refusal(Code::InvalidArgument, kind.in_use_message()))
 }
 
 /// Returns the other kind of lock as which an older caller uses the name of `entry`.

@@ -9,7 +9,7 @@ use cfgstore_proto::v3electionpb::LeaderResponse;
 use cfgstore_server_base::errors;
 use cfgstore_store::{Record, State};
 use futures_util::{Stream, stream};
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::context::Context;
 use crate::convert;
@@ -29,7 +29,8 @@ pub(super) fn observe(ctx: Arc<Context>, name: Bytes) -> Result<Observed, Status
     let (start, end) = lock_queue::range_of(&name);
     let interest = ctx.hub.interest(&start, &end);
     let observer = Observer {
-        interest: interest.map_err(|limit| Status::resource_exhausted(errors::too_many_watches(limit)))?,
+        interest: interest
+            .map_err(|limit| errors::too_many_watches(limit).into_status(Code::ResourceExhausted))?,
         stopped: Box::pin(ctx.stop.stopped()),
         ctx,
         name,

@@ -2,11 +2,12 @@
 
 use std::pin::Pin;
 
+use cfgstore_client::cause;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_store::{RangeOutcome, Record, SortOrder, SortTarget};
 use futures_util::{Stream, stream};
 use prost::Message;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::convert;
 
@@ -32,9 +33,11 @@ pub(super) fn check(range: &cfgstore_store::Range) -> Result<(), Status> {
     if default_order && filters == [0; 4] {
         return Ok(());
     }
-    Err(Status::unimplemented(
-        "cfgstore: RangeStream supports only key order and no revision filter; use Range",
-    ))
+    Err(
+        cause!("cfgstore: RangeStream supports only key order and no revision filter")
+            .hint("use Range")
+            .into_status(Code::Unimplemented),
+    )
 }
 
 /// Streams `outcome` in messages of about `piece_bytes`. Only the last message has `header`, `count` and

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
 
+use cfgstore_client::cause;
 use cfgstore_host::grpc::{Call, keys_text};
 use cfgstore_server_base::audit::Event;
 use cfgstore_server_base::errors;
 use cfgstore_store::{Auth, Caller, KeyRange, is_built_in_role};
 use futures_util::StreamExt;
 use tokio_stream::wrappers::WatchStream;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::auth::explain_refusal;
 use crate::context::Context;
@@ -48,9 +49,9 @@ impl Rights {
             && !self.auth.is_enabled()
             && (state.auth().is_enabled() || ctx.member.is_outdated(state.auth()))
         {
-            return Err(Status::unavailable(
-                "cfgstore: authentication was enabled; open a new stream with credentials",
-            ));
+            return Err(cause!("cfgstore: authentication was enabled")
+                .hint("open a new stream with credentials")
+                .into_status(Code::Unavailable));
         }
         if Arc::ptr_eq(&self.auth, state.auth()) {
             return Ok(false);

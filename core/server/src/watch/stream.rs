@@ -222,7 +222,11 @@ impl WatchStream {
             chosen if self.watches.contains_key(&chosen) => return Err(errors::DUPLICATE_WATCH_ID.to_owned()),
             chosen => chosen,
         };
-        let admission = self.ctx.hub.admit().map_err(errors::too_many_watches)?;
+        let admission = self
+            .ctx
+            .hub
+            .admit()
+            .map_err(|limit| errors::too_many_watches(limit).to_string())?;
         Ok((watch_id, admission))
     }
 

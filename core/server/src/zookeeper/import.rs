@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cfgstore_client::cause;
 use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_server_base::errors;
@@ -9,7 +10,7 @@ use cfgstore_store::tree::{
     AclEntry, Id, Import, ImportedNode, NodeView, Stat, TreeCommand, TreeError, TreeView, is_valid_path,
 };
 use cfgstore_store::{CommandError, State};
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 use crate::context::Context;
 
@@ -36,9 +37,11 @@ impl ImportService {
         tree(&*self.0.read_as_root(&caller).await?)?;
         let batch = request.into_inner();
         if batch.nodes.len() + batch.remove.len() > MAX_BATCH_NODES {
-            return Err(Status::invalid_argument(format!(
-                "cfgstore: the batch has more than {MAX_BATCH_NODES} nodes; split it"
-            )));
+            return Err(
+                cause!("cfgstore: the batch has more than {MAX_BATCH_NODES} nodes")
+                    .hint("split it")
+                    .into_status(Code::InvalidArgument),
+            );
         }
         let command = TreeCommand::Import(Import {
             source_zxid: batch.source_zxid,

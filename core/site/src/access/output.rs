@@ -11,6 +11,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use cfgstore_client::cause;
 use cfgstore_links::resolve::ResolvedPath;
 use cfgstore_os::{StagedFile, create_dirs, effective_user_id};
 use rustix::fs::OFlags;
@@ -31,9 +32,9 @@ pub fn check_target_writable(route: ResolvedPath) -> io::Result<PathBuf> {
         .into_iter()
         .find(|exit| is_unwritable_by(exit.user))
     {
-        Some(exit) => Err(io::Error::other(format!(
-            "{exit}; if you mean that place, name its real path"
-        ))),
+        Some(exit) => Err(io::Error::other(
+            cause!("{exit}").hint("if you mean that place, name its real path"),
+        )),
         None => Ok(route.real),
     }
 }

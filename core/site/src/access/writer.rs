@@ -9,6 +9,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
+use cfgstore_client::cause;
 use cfgstore_mirror::acl::{self, Grantee};
 use cfgstore_os::StagedFile;
 use rustix::fs::{Mode, OFlags};
@@ -27,7 +28,9 @@ pub fn replace_if_unchanged(old: &SiteFile, content: &[u8]) -> io::Result<()> {
         let old_metadata = current_file.metadata()?;
         let new_metadata = staged.file.metadata()?;
         if (old_metadata.uid(), old_metadata.gid()) != (new_metadata.uid(), new_metadata.gid()) {
-            return Err(io::Error::other("it would lose its owner; use sudo"));
+            return Err(io::Error::other(
+                cause!("it would lose its owner").hint("use sudo"),
+            ));
         }
         if !read_at_most(current_file, old.bytes.len()).is_ok_and(|bytes| bytes == old.bytes) {
             return Err(io::Error::other("it was changed meanwhile"));

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use cfgstore_client::{Error, ErrorKind, Message, cause};
 use cfgstore_common::{join_abbreviated, printable};
+use cfgstore_documents::ParseError;
 use cfgstore_import::DOTENV_DUMP;
 use cfgstore_links::frameworks::{Framework, laravel};
 
@@ -129,8 +130,7 @@ fn file_display_name(path: &Path) -> String {
 }
 
 fn describe_malformed_file(path: &Path, reason: &str) -> Message {
-    let start = format!("{}: ", file_display_name(path));
-    Message::naming(&start, &format!("{start}{reason}"))
+    Message::new(file_display_name(path)).because(Message::ending_in(reason, ParseError::SECRET_HINT))
 }
 
 fn describe_unreadable_file(path: &Path, error: &io::Error) -> Message {

@@ -16,7 +16,7 @@ pub enum TreeError {
     #[error("the ACL of the node or the roles of the user do not allow the operation")]
     NoAuth,
     /// The node has another version than expected.
-    #[error("the node has another version; read it again")]
+    #[error("the node has another version; {hint}", hint = self.hint())]
     BadVersion,
     /// The parent of a new node is ephemeral.
     #[error("an ephemeral node cannot have children")]
@@ -25,7 +25,7 @@ pub enum TreeError {
     #[error("a client of this store has created, changed or deleted the node")]
     NodeExists,
     /// The node to delete has children.
-    #[error("the node has children; delete them first")]
+    #[error("the node has children; {hint}", hint = self.hint())]
     NotEmpty,
     /// The ACL is empty, malformed or too large.
     #[error("the ACL is empty, malformed or too large")]
@@ -34,23 +34,35 @@ pub enum TreeError {
     #[error("a schema does not allow the data of the node")]
     SchemaViolation,
     /// The session does not exist.
-    #[error("the session has ended; open a new one")]
+    #[error("the session has ended; {hint}", hint = self.hint())]
     SessionExpired,
     /// The session has another owner.
     #[error("the session has moved to another connection")]
     SessionMoved,
     /// [`MAX_SESSIONS`](super::MAX_SESSIONS) are open.
-    #[error(
-        "{} ZooKeeper sessions are open already; close some first",
-        super::MAX_SESSIONS
-    )]
+    #[error("{} ZooKeeper sessions are open already; {hint}", super::MAX_SESSIONS, hint = self.hint())]
     TooManySessions,
     /// The tree does not exist or is incomplete.
-    #[error("the ZooKeeper tree is not enabled; start a member with --listen-zookeeper-urls")]
+    #[error("the ZooKeeper tree is not enabled; {hint}", hint = self.hint())]
     NotEnabled,
     /// The tree was enabled with another prefix.
-    #[error("the ZooKeeper tree has another prefix; give all members the same --zookeeper-prefix")]
+    #[error("the ZooKeeper tree has another prefix; {hint}", hint = self.hint())]
     OtherPrefix,
+}
+
+impl TreeError {
+    /// Returns the advice with which the message ends, or nothing.
+    pub fn hint(&self) -> &'static str {
+        match self {
+            Self::BadVersion => "read it again",
+            Self::NotEmpty => "delete them first",
+            Self::SessionExpired => "open a new one",
+            Self::TooManySessions => "close some first",
+            Self::NotEnabled => "start a member with --listen-zookeeper-urls",
+            Self::OtherPrefix => "give all members the same --zookeeper-prefix",
+            _ => "",
+        }
+    }
 }
 
 /// Fails with `error` unless the condition holds.

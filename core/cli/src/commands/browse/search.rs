@@ -8,8 +8,8 @@ use std::os::unix::ffi::OsStringExt;
 use std::process::ExitCode;
 
 use bytes::Bytes;
-use cfgstore_client::Client;
 use cfgstore_client::browse::{KeyMatch, ListKeysRequest, Scope, SearchKeysRequest};
+use cfgstore_client::{Client, cause};
 use cfgstore_common::printable;
 use cfgstore_schema::{Label, find_label};
 use serde_json::{Value, json};
@@ -62,7 +62,7 @@ pub async fn run(client: &Client, search: Search, output: &mut Output) -> Result
         let expected_cluster_id = *first_cluster_id.get_or_insert(cluster_id);
         if cluster_id != expected_cluster_id {
             return Err(Failure::unreachable(
-                "the store was replaced during the search; repeat the command".to_owned(),
+                cause!("the store was replaced during the search").hint("repeat the command"),
             ));
         }
 

@@ -49,7 +49,9 @@ impl Draft {
         format: EditFormat,
         is_sealed: bool,
     ) -> Result<Draft, Failure> {
-        let failed = |error| Failure::new(&format!("cannot create a temporary file: {error}; check $TMPDIR"));
+        let failed = |error| {
+            Failure::internal(cause!("cannot create a temporary file: {error}").hint("check $TMPDIR"))
+        };
         let mut builder = tempfile::Builder::new();
         builder
             .prefix(DIRECTORY_PREFIX)

@@ -13,8 +13,8 @@ use bytes::Bytes;
 use cfgstore_client::paths::{Layers, edit, json};
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{
-    Apply, ChangeSet, Client, Error, ErrorKind, KeyDifference, KeyValue, PutOptions, RESERVED_PREFIX, Txn,
-    checked_comment,
+    Apply, ChangeSet, Client, Error, ErrorKind, KeyDifference, KeyValue, Message, PutOptions,
+    RESERVED_PREFIX, Txn, cause, checked_comment,
 };
 use cfgstore_common::printable;
 use cfgstore_promotion::{merge, mixes_flags};
@@ -459,10 +459,9 @@ impl EditedKey<'_> {
         let document = current.ok_or_else(|| Failure::not_found(self.key))?;
         match edit::set(&document.value, path, edited) {
             Ok(whole) => Ok(whole.into()),
-            Err(error) => Err(Failure::invalid(format!(
-                "cannot change {:?}: {error}",
-                self.name
-            ))),
+            Err(error) => Err(Failure::invalid(
+                cause!("cannot change {:?}", self.name).because(Message::ending_in(&error, &error.hint())),
+            )),
         }
     }
 

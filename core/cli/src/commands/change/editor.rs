@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use cfgstore_client::cause;
 use cfgstore_process::Child;
 
 use crate::failure::Failure;
@@ -27,7 +28,8 @@ impl Editor {
             Some(editor) => Ok(Editor(editor)),
             None if io::stdin().is_terminal() => Ok(Editor("vi".into())),
             None => Err(Failure::invalid(
-                "there is no terminal for vi; set $EDITOR, or use `cfgctl set` or `cfgctl put`".to_owned(),
+                cause!("there is no terminal for vi")
+                    .hint("set $EDITOR, or use `cfgctl set` or `cfgctl put`"),
             )),
         }
     }

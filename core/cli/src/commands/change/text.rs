@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use cfgstore_client::documents::{Format, Value};
+use cfgstore_client::{Message, cause};
 use cfgstore_common::text::decode;
 
 use super::merge::{OURS_MARKER, THEIRS_MARKER};
@@ -65,15 +66,15 @@ impl EditFormat {
     /// Converts the edited file to the value to store. `base` is the value from which the edit began, and `is_secret`
     /// keeps the content out of syntax errors. Fails if conflict markers remain.
     pub fn parse(self, file: &[u8], base: Option<&[u8]>, is_secret: bool) -> Result<Bytes, Failure> {
-        let text = decode(file)
-            .map_err(|error| Failure::invalid(format!("line {}: {}", error.line, error.cause)))?;
+        let text =
+            decode(file).map_err(|error| Failure::invalid(Message::ending_in(&error, error.cause.hint())))?;
         if let Some(index) = text
             .lines()
             .position(|line| [OURS_MARKER, THEIRS_MARKER].contains(&line))
         {
-            return Err(Failure::invalid(format!(
-                "line {}: choose between the two versions, and remove the lines that mark them",
-                index + 1
+            return Err(Failure::invalid(cause!("line {}", index + 1).hint_after(
+                ": ",
+                "choose between the two versions, and remove the lines that mark them",
             )));
         }
 

@@ -55,7 +55,7 @@ pub fn concurrent_change(key: &str, verb: &str, is_merged: bool) -> Error {
 }
 
 pub fn needs_keyring(name: &str) -> Error {
-    let message = format!("key {name:?} is sealed; edit it with a --keyring whose patterns cover it");
+    let message = cause!("key {name:?} is sealed").hint("edit it with a --keyring whose patterns cover it");
     Error::new(ErrorKind::Sealed, message)
 }
 
@@ -68,7 +68,7 @@ pub fn missing_field(name: &str, document: &str) -> Failure {
 }
 
 pub fn binary_value(name: &str) -> Error {
-    let message = format!("key {name:?} holds binary data; replace it with `cfgctl put KEY @FILE`");
+    let message = cause!("key {name:?} holds binary data").hint("replace it with `cfgctl put KEY @FILE`");
     Error::new(ErrorKind::InvalidArgument, message)
 }
 

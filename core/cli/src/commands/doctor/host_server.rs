@@ -75,7 +75,7 @@ pub async fn examine_server(program: &StoreProgram, options: &Options, report: &
             let remedy = if is_configured_but_disabled {
                 ENABLE_SERVICE_REMEDY.to_owned()
             } else {
-                explain_denial(&socket)
+                explain_denial(&socket).to_string()
             };
             report.add(Topic::Rights.problem("socket_denied", message, &remedy));
             return false;
@@ -273,7 +273,11 @@ fn examine_mirror(
         Err(_) if program.is_cfgctl() => return 0,
         Err(ReadError::Denied { path }) => {
             let message = format!("{name} may not read the mirror {}", path.display());
-            report.add(Topic::Rights.problem("mirror_denied", message, &explain_denial(mirror_path)));
+            report.add(Topic::Rights.problem(
+                "mirror_denied",
+                message,
+                &explain_denial(mirror_path).to_string(),
+            ));
             return 0;
         }
         Err(error) => {

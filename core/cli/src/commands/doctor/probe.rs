@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::{env, io};
 
-use cfgstore_client::{Address, Client, Options, RequireEndpoints, Selection};
+use cfgstore_client::{Address, Client, Options, RequireEndpoints, Selection, cause};
 use cfgstore_site::link::ProbeRequest;
 use cfgstore_site::php::probe::{Impersonation, impersonate};
 use rustix::fs::{Access, access};
@@ -30,8 +30,9 @@ use cfgstore_vocabulary::Topic;
 ///
 /// A request with *trials* instead asks whether the program gets the variables of some links.
 pub async fn run(connection: &Connection, output: &mut Output) -> Result<(), Failure> {
-    let request: ProbeRequest = serde_json::from_reader(io::stdin().lock())
-        .map_err(|_| Failure::invalid("--probe is for cfgctl's own use: leave it out".to_owned()))?;
+    let request: ProbeRequest = serde_json::from_reader(io::stdin().lock()).map_err(|_| {
+        Failure::invalid(cause!("--probe is for cfgctl's own use").hint_after(": ", "leave it out"))
+    })?;
     // Take on the program's user and variables. The result is `None` if root cannot become that user, or if the
     // variables cannot be set.
     let imitation = impersonate(&request.program);

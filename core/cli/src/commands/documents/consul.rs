@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use cfgstore_client::{Message, cause};
 use cfgstore_documents::Value;
 
 /// The only fields that an entry of an export may have.
@@ -48,7 +49,7 @@ fn entry_fields(entry: &Value) -> Option<(&str, &str, &str)> {
 }
 
 /// Decodes the entries, which must have passed [`are_export_entries`].
-pub fn decode_export(entries: Vec<Value>) -> Result<ConsulExport, String> {
+pub fn decode_export(entries: Vec<Value>) -> Result<ConsulExport, Message> {
     let mut values = BTreeMap::new();
     let mut flagged = Vec::new();
     for (key, flags, value) in entries.iter().filter_map(entry_fields) {
@@ -60,9 +61,7 @@ pub fn decode_export(entries: Vec<Value>) -> Result<ConsulExport, String> {
             .decode(value)
             .map_err(|_| format!("the value of {key:?} is not base64, as `consul kv export` writes it"))?;
         if values.insert(key.to_owned(), value.into()).is_some() {
-            return Err(format!(
-                "the key {key:?} occurs twice; export one namespace at a time"
-            ));
+            return Err(cause!("the key {key:?} occurs twice").hint("export one namespace at a time"));
         }
         if flags != "0" {
             flagged.push(key);

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, DirEntry};
 use std::path::{Path, PathBuf};
 
+use cfgstore_client::{Message, cause};
 use cfgstore_documents::Format;
 
 use super::wording::{EXTENSIONS, FileError};
@@ -30,7 +31,7 @@ pub struct DirectoryListing {
     /// The hidden folders, as prefixes of keys. They are not read, and their keys are never pruned.
     pub hidden_folders: Vec<String>,
     /// Files and directories that stop the run, each with the cause.
-    pub problems: Vec<(PathBuf, String)>,
+    pub problems: Vec<(PathBuf, Message)>,
 }
 
 /// A file that is not read.
@@ -46,7 +47,7 @@ pub fn list_files(root: &Path) -> DirectoryListing {
     let mut listing = DirectoryListing::default();
     match fs::canonicalize(root) {
         Ok(real_root) => listing.scan_dir(&real_root, root, ""),
-        Err(error) => listing.problems.push((root.to_owned(), error.to_string())),
+        Err(error) => listing.problems.push((root.to_owned(), Message::of_io(&error))),
     }
     listing
 }
@@ -57,7 +58,7 @@ impl DirectoryListing {
     fn scan_dir(&mut self, real_root: &Path, dir: &Path, key: &str) {
         let mut entries = match fs::read_dir(dir).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
             Ok(entries) => entries,
-            Err(error) => return self.problems.push((dir.to_owned(), error.to_string())),
+            Err(error) => return self.problems.push((dir.to_owned(), Message::of_io(&error))),
         };
 
         // Files with a low priority come last, so that `add_file` already knows any other file with the same key.
@@ -70,10 +71,12 @@ impl DirectoryListing {
     }
 
     /// Adds a file or a subdirectory, or returns why it stops the run.
-    fn add_entry(&mut self, real_root: &Path, entry: &DirEntry, dir_key: &str) -> Result<(), String> {
+    fn add_entry(&mut self, real_root: &Path, entry: &DirEntry, dir_key: &str) -> Result<(), Message> {
         let path = entry.path();
         let name = entry.file_name();
-        let name = name.to_str().ok_or("the name is not UTF-8; rename it")?;
+        let name = name
+            .to_str()
+            .ok_or_else(|| cause!("the name is not UTF-8").hint("rename it"))?;
         if name.starts_with('.') && name != ".env" {
             self.add_hidden(path, name, dir_key);
             return Ok(());
@@ -81,16 +84,16 @@ impl DirectoryListing {
 
         let is_link = entry.file_type().map_err(|error| error.to_string())?.is_symlink();
         if is_link && !fs::canonicalize(&path).is_ok_and(|real| real.starts_with(real_root)) {
-            return Err(FileError::LinkLeavesDirectory.to_string());
+            return Err(FileError::LinkLeavesDirectory.into());
         }
         let metadata = fs::metadata(&path).map_err(|error| error.to_string())?;
         if metadata.is_dir() && is_link {
-            return Err(FileError::LinkToDirectory.to_string());
+            return Err(FileError::LinkToDirectory.into());
         } else if metadata.is_dir() {
             self.scan_dir(real_root, &path, &format!("{dir_key}{name}/"));
             return Ok(());
         } else if !metadata.is_file() {
-            return Err(FileError::SpecialFile.to_string());
+            return Err(FileError::SpecialFile.into());
         }
         self.add_file(path, name, dir_key)
     }
@@ -122,7 +125,7 @@ impl DirectoryListing {
 
     /// Adds a regular file under its key. Two files with one key are an error, such as `db.json` and `db.yaml`. The
     /// exception is a file of low priority beside an ordinary one: `db.toml` beside `db.json` is only skipped.
-    fn add_file(&mut self, path: PathBuf, name: &str, dir_key: &str) -> Result<(), String> {
+    fn add_file(&mut self, path: PathBuf, name: &str, dir_key: &str) -> Result<(), Message> {
         let parsed = document(name).map(|(stem, format)| (stem, Some(format)));
         let Some((stem, format)) = parsed.or(raw_key(name).map(|stem| (stem, None))) else {
             self.skip_file(path, format!("not {EXTENSIONS}"), dir_key, &[name]);
@@ -134,11 +137,11 @@ impl DirectoryListing {
             return Ok(());
         };
 
-        let reason = FileError::DuplicateKey { key: &key, other }.to_string();
+        let reason = Message::from(FileError::DuplicateKey { key: &key, other });
         if !has_low_priority(&path) || has_low_priority(other) {
             return Err(reason);
         }
-        self.skip_file(path, reason, dir_key, &[]);
+        self.skip_file(path, reason.to_string(), dir_key, &[]);
         Ok(())
     }
 

@@ -10,7 +10,7 @@ use std::process::ExitCode;
 
 use cfgstore_client::environment::{Name, without_variables};
 use cfgstore_client::services::Instance;
-use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Range, cause};
+use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Message, Range, cause};
 use cfgstore_documents::{Format, MAX_DOCUMENT_BYTES, Value};
 use cfgstore_site::application::check_export_folder;
 use serde_json::json;
@@ -44,10 +44,8 @@ pub async fn make_prefix_a_folder(client: &Client, arguments: &mut Export) -> Re
         let key = Range::key(&arguments.prefix).revision(arguments.revision.unwrap_or(0));
         let found = ok_unless_outage(client.range(&key.keys_only()).await)?;
         if found.is_some_and(|found| !found.kvs.is_empty()) {
-            let (key, reason) = (&arguments.prefix, ExportError::KeyIsPrefix);
-            return Err(Failure::invalid(format!(
-                "key {key:?} can't be exported: {reason}"
-            )));
+            let message = cause!("key {:?} can't be exported", arguments.prefix);
+            return Err(Failure::invalid(message.because(ExportError::KeyIsPrefix)));
         }
     }
     arguments.prefix = folder;
@@ -204,18 +202,19 @@ fn convert_to_files(
     let mut names = Names::default();
     let mut files = Vec::new();
     for kv in kvs {
-        let export_error =
-            |what: String| Failure::invalid(format!("key {:?} can't be exported: {what}", to_line(&kv.key)));
+        let export_error = |what: Message| {
+            Failure::invalid(cause!("key {:?} can't be exported", to_line(&kv.key)).because(what))
+        };
         let is_binary = !arguments.dotenv && str::from_utf8(&kv.value).is_err();
 
         // The file's name comes from the part of the key after the prefix.
         let path = match &kv.key[arguments.prefix.len()..] {
             _ if arguments.dotenv => Ok(dotenv_name.to_owned()),
-            [] => Err(ExportError::KeyIsPrefix.to_string()),
+            [] => Err(ExportError::KeyIsPrefix.into()),
             [b'/', ..] => Err(ExportError::PrefixLacksSlash {
                 prefix: &arguments.prefix,
             }
-            .to_string()),
+            .into()),
             rest if is_binary => names.file_of(rest, RAW_EXTENSION),
             rest => names.file_of(rest, format.extension()),
         };
@@ -229,7 +228,7 @@ fn convert_to_files(
             Ok(value) => format_document(&value, format)
                 .map_err(export_error)?
                 .into_bytes(),
-            Err(error) => return Err(export_error(error.to_string())),
+            Err(error) => return Err(export_error(Message::ending_in(&error, error.hint()))),
         };
         files.push(ExportedFile { path, content });
         progress.advance(1);
@@ -265,15 +264,17 @@ fn write_files(dir: &Path, files: &[ExportedFile], mode: u32, output: &mut Outpu
 }
 
 /// Prints a value as a file that is small enough for `apply`. Indentation can multiply the size.
-fn format_document(value: &Value, format: Format) -> Result<String, String> {
-    let mut text = format.print(value).map_err(|error| error.to_string())?;
+fn format_document(value: &Value, format: Format) -> Result<String, Message> {
+    let mut text = format
+        .print(value)
+        .map_err(|error| Message::ending_in(&error, error.hint))?;
     if text.len() > MAX_DOCUMENT_BYTES && format == Format::Json {
         text = value.to_json();
     }
     if text.len() <= MAX_DOCUMENT_BYTES {
         return Ok(text);
     }
-    Err(ExportError::TooLarge { format }.to_string())
+    Err(ExportError::TooLarge { format }.into())
 }
 
 /// Turns null, booleans and numbers into the strings that PHP gets for them as environment variables.

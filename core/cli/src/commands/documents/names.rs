@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+use cfgstore_client::{Message, cause};
+
 /// Maximum lengths of a file name and of a path, in bytes.
 const MAX_NAME: usize = 255;
 const MAX_PATH: usize = 3000;
@@ -13,30 +15,29 @@ pub struct Names(HashMap<String, (String, bool)>);
 
 impl Names {
     /// Returns the relative path for a key. Fails if `apply` would not map that path back to the key.
-    pub fn file_of(&mut self, key: &[u8], extension: &str) -> Result<String, String> {
+    pub fn file_of(&mut self, key: &[u8], extension: &str) -> Result<String, Message> {
         let key = std::str::from_utf8(key)
             .map_err(|_| "the key is not valid UTF-8, which a file name requires".to_owned())?;
         let path = format!("{key}.{extension}");
         if path.len() > MAX_PATH {
-            return Err(format!("the key would be a path of more than {MAX_PATH} bytes"));
+            return Err(cause!("the key would be a path of more than {MAX_PATH} bytes"));
         }
         for part in key.split('/') {
             if part.is_empty() {
-                return Err("the key begins or ends with /, or has two in a row: export with a --prefix that ends there".to_owned());
+                return Err(cause!("the key begins or ends with /, or has two in a row")
+                    .hint_after(": ", "export with a --prefix that ends there"));
             }
             if part.starts_with('.') {
-                return Err(
-                    "a part of the key begins with a dot, and hidden files are not read back".to_owned(),
-                );
+                return Err("a part of the key begins with a dot, and hidden files are not read back".into());
             }
             if part.contains(char::is_control) {
                 return Err(
-                    "the key contains a control character, which is not allowed in a file name".to_owned(),
+                    "the key contains a control character, which is not allowed in a file name".into(),
                 );
             }
         }
         if path.split('/').any(|part| part.len() > MAX_NAME) {
-            return Err(format!(
+            return Err(cause!(
                 "a part of the key would be a name of more than {MAX_NAME} bytes"
             ));
         }

@@ -51,8 +51,8 @@ impl ParseOptions<'_> {
     }
 
     /// Words a syntax error, and recommends --skip-code if that would help.
-    fn describe_parse_error(&self, key: &str, format: Format, bytes: &[u8], error: &ParseError) -> String {
-        let mut text = input::describe_parse_error(error, bytes, (self.is_secret)(key));
+    fn describe_parse_error(&self, key: &str, format: Format, bytes: &[u8], error: &ParseError) -> Message {
+        let message = input::describe_parse_error(error, bytes, (self.is_secret)(key));
         if !self.skips_code
             && format == Format::Php
             && format
@@ -61,9 +61,9 @@ impl ParseOptions<'_> {
         {
             let advice =
                 "add --skip-code to import the literal settings of this file, and list the other lines";
-            text = format!("{advice}\n    {text}");
+            return cause!("{advice}\n    {message}");
         }
-        text
+        message
     }
 }
 
@@ -134,7 +134,7 @@ fn read_listed_files(
         on_file();
         let added = source.add_file(key, &file, format, options, &mut usage);
         if usage.total_bytes > max_bytes {
-            let reason = FileError::TotalTooLarge { max_bytes }.to_string();
+            let reason = FileError::TotalTooLarge { max_bytes }.into();
             problems.push((file, reason));
             break;
         }
@@ -146,14 +146,14 @@ fn read_listed_files(
     if problems.is_empty() {
         return Ok(source);
     }
-    problems.sort();
+    problems.sort_by_cached_key(|(file, reason)| (file.clone(), reason.to_string()));
     if let [(file, reason)] = &problems[..] {
-        return Err(Failure::invalid(file_error(file, reason)));
+        return Err(Failure::invalid(file_error(file, reason.clone())));
     }
     let lines = Vec::from_iter(
         problems
             .iter()
-            .map(|(file, reason)| file_error(file, reason).to_string()),
+            .map(|(file, reason)| file_error(file, reason.clone()).to_string()),
     );
     Err(Failure::invalid(cause!(
         "nothing is written, because {} files have errors:\n{}",
@@ -192,7 +192,7 @@ impl SourceFiles {
         format: Option<Format>,
         options: &ParseOptions,
         usage: &mut ResourceUsage,
-    ) -> Result<(), String> {
+    ) -> Result<(), Message> {
         let bytes = read_bytes(file)?;
         usage.total_bytes += bytes.len();
         let document = |value: Vec<u8>, warning| FileDocument {
@@ -228,8 +228,8 @@ impl SourceFiles {
 
 /// Reads one file: the keys of an export from Consul, or one document.
 fn read_single_file(path: &Path, options: &ParseOptions) -> Result<SourceFiles, Failure> {
-    let invalid_file = |reason: &str| Failure::invalid(file_error(path, reason));
-    let bytes = read_bytes(path).map_err(|reason| invalid_file(&reason))?;
+    let invalid_file = |reason: Message| Failure::invalid(file_error(path, reason));
+    let bytes = read_bytes(path).map_err(invalid_file)?;
 
     // A file whose name gives no key and no format may still be an export from Consul, which is JSON.
     let key_and_format = path
@@ -267,7 +267,7 @@ fn read_single_file(path: &Path, options: &ParseOptions) -> Result<SourceFiles, 
     // `key_and_format` is `None` if the file's name gives no key, in which case only an export from Consul is accepted.
     match (parsed, key_and_format) {
         (Ok(Value::Array(entries)), _) if consul::are_export_entries(&entries) => {
-            let export = consul::decode_export(entries).map_err(|reason| invalid_file(&reason))?;
+            let export = consul::decode_export(entries).map_err(invalid_file)?;
             let values = export.values.into_iter();
             source
                 .documents
@@ -283,26 +283,26 @@ fn read_single_file(path: &Path, options: &ParseOptions) -> Result<SourceFiles, 
         }
         (Err(error), Some(_)) => {
             return Err(invalid_file(
-                &options.describe_parse_error(key, format, &bytes, &error),
+                options.describe_parse_error(key, format, &bytes, &error),
             ));
         }
         (parsed, None) => {
             return Err(invalid_file(
-                &FileError::UnknownFormat {
+                FileError::UnknownFormat {
                     parse_error: parsed.err(),
                 }
-                .to_string(),
+                .into(),
             ));
         }
     }
     Ok(source)
 }
 
-fn read_bytes(path: &Path) -> Result<Vec<u8>, String> {
-    input::read_file(path, MAX_DOCUMENT_BYTES).map_err(|error| error.to_string())
+fn read_bytes(path: &Path) -> Result<Vec<u8>, Message> {
+    input::read_file(path, MAX_DOCUMENT_BYTES).map_err(|error| Message::of_io(&error))
 }
 
-fn file_error(file: &Path, reason: &str) -> Message {
+fn file_error(file: &Path, reason: Message) -> Message {
     Message::new(display_path(file)).because(reason)
 }
 

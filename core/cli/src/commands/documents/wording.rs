@@ -240,35 +240,31 @@ pub enum FileError<'a> {
     DuplicateKey { key: &'a str, other: &'a Path },
 }
 
-impl fmt::Display for FileError<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            FileError::TotalTooLarge { max_bytes } => write!(
-                f,
-                "the files have more than {max_bytes} bytes; apply one subfolder at a time"
-            ),
-            FileError::UnknownFormat { parse_error } => write!(
-                f,
-                "neither a directory, nor a file that ends in {}, nor the output of `consul kv \
-                 export`{}; for one key, use `cfgctl put KEY @FILE --format FORMAT`",
+impl From<FileError<'_>> for Message {
+    fn from(error: FileError<'_>) -> Message {
+        match error {
+            FileError::TotalTooLarge { max_bytes } => {
+                cause!("the files have more than {max_bytes} bytes").hint("apply one subfolder at a time")
+            }
+            FileError::UnknownFormat { parse_error } => cause!(
+                "neither a directory, nor a file that ends in {}, nor the output of `consul kv export`{}",
                 EXTENSIONS,
                 parse_error
                     .as_ref()
                     .map(|error| format!(" ({error})"))
                     .unwrap_or_default()
-            ),
+            )
+            .hint("for one key, use `cfgctl put KEY @FILE --format FORMAT`"),
             FileError::LinkLeavesDirectory => {
-                f.write_str("the link leads out of the directory, or is broken")
+                cause!("the link leads out of the directory, or is broken")
             }
             FileError::LinkToDirectory => {
-                f.write_str("a link to a directory is not followed; copy the directory")
+                cause!("a link to a directory is not followed").hint("copy the directory")
             }
-            FileError::SpecialFile => f.write_str("neither a file nor a directory"),
-            FileError::DuplicateKey { key, other } => write!(
-                f,
-                "{} also maps to the key {key:?}; keep one of them",
-                display_path(other)
-            ),
+            FileError::SpecialFile => cause!("neither a file nor a directory"),
+            FileError::DuplicateKey { key, other } => {
+                cause!("{} also maps to the key {key:?}", display_path(other)).hint("keep one of them")
+            }
         }
     }
 }
@@ -404,25 +400,22 @@ pub enum ExportError<'a> {
     TooLarge { format: Format },
 }
 
-impl fmt::Display for ExportError<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
+impl From<ExportError<'_>> for Message {
+    fn from(error: ExportError<'_>) -> Message {
+        match error {
             ExportError::KeyIsPrefix => {
-                f.write_str("it is the prefix itself; `cfgctl get KEY --format FORMAT` prints one key")
+                cause!("it is the prefix itself").hint("`cfgctl get KEY --format FORMAT` prints one key")
             }
             ExportError::PrefixLacksSlash { prefix } => {
-                write!(f, "write --prefix {}", quoted(format!("{prefix}/")))
+                cause!("write --prefix {}", quoted(format!("{prefix}/")))
             }
             ExportError::TooLarge { format } => {
                 let remedy = match format {
                     Format::Json => "save it with `cfgctl get KEY`",
                     _ => "use --format json",
                 };
-                write!(
-                    f,
-                    "its file would have more than {MAX_DOCUMENT_BYTES} bytes, the most that apply \
-                     reads; {remedy}"
-                )
+                cause!("its file would have more than {MAX_DOCUMENT_BYTES} bytes, the most that apply reads")
+                    .hint(remedy)
             }
         }
     }

@@ -12,7 +12,7 @@ use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use cfgstore_client::environment::{Name, Stored, Text, resolve};
-use cfgstore_client::{Client, Error, cause};
+use cfgstore_client::{Client, Error, Message, cause};
 use cfgstore_common::join_abbreviated;
 use cfgstore_documents::{Dialect, env_entries, is_symfony_name, runs_in_shell};
 use cfgstore_import::{DotenvLibrary, MAX_FILE_BYTES, deletions_comment, secrets_comment};
@@ -185,7 +185,7 @@ fn write_dotenv_file(
     overwrite: bool,
 ) -> Result<(), Failure> {
     let write_error = |error: io::Error| {
-        Failure::invalid(cause!("cannot write {}", path.display()).because(error.to_string()))
+        Failure::invalid(cause!("cannot write {}", path.display()).because(Message::of_io(&error)))
     };
 
     let destination = ExportTarget::resolve(path).map_err(write_error)?;
@@ -259,7 +259,7 @@ fn check_replaceable(
     let path = path.display();
     let bytes = destination
         .read(MAX_FILE_BYTES)
-        .map_err(|error| Failure::invalid(cause!("cannot read {path}").because(error.to_string())))?;
+        .map_err(|error| Failure::invalid(cause!("cannot read {path}").because(Message::of_io(&error))))?;
 
     let dialects = [dialect, Dialect::Phpdotenv, Dialect::Symfony];
     let Some(entries) = dialects
@@ -283,7 +283,7 @@ fn check_replaceable(
 
 fn write_destination(destination: &ExportTarget, content: &str, overwrite: bool) -> io::Result<()> {
     if destination.exists && !overwrite {
-        return Err(io::Error::other("it exists; add --force"));
+        return Err(io::Error::other(cause!("it exists").hint("add --force")));
     }
     if destination.is_public {
         ExportWarning::PublicFile {

@@ -41,7 +41,7 @@ pub async fn write_and_report(
     let intent = &writing.intent;
     if intent.proposes && intent.comment.trim().is_empty() {
         return Err(Failure::invalid(
-            "a change set needs a description; give it with --comment",
+            cause!("a change set needs a description").hint("give it with --comment"),
         ));
     }
     let send = |dry_run| {

@@ -7,7 +7,7 @@
 use std::process::ExitCode;
 
 use cfgstore_client::paths::{edit, json};
-use cfgstore_client::{Client, Error, ErrorKind, Txn, cause};
+use cfgstore_client::{Client, Error, ErrorKind, Message, Txn, cause};
 use cfgstore_common::printable;
 use cfgstore_flags::{
     Flag, FlagState, Form, InvalidFlag, describe_flag, fold_flag, set_enabled, state_and_audience,
@@ -125,7 +125,7 @@ fn set_variants(edit: &FlagEdit, stored: Vec<u8>, is_new: bool) -> Result<Vec<u8
     if edit.variant.is_empty() {
         return Ok(stored);
     }
-    let failed = |reason: String| Failure::invalid(cause!("{}", printable(&edit.key)).because(reason));
+    let failed = |reason: Message| Failure::invalid(cause!("{}", printable(&edit.key)).because(reason));
     let mut definition = unfold_flag(&stored).into_owned();
     for variant in &edit.variant {
         let (name, value) = parse_assignment(variant, "on=blue")?;
@@ -143,9 +143,9 @@ fn set_variants(edit: &FlagEdit, stored: Vec<u8>, is_new: bool) -> Result<Vec<u8
         let value = read_typed(value, edit.choice, &expected)
             .map_err(|error| unreadable_argument(name, value, &error, edit.choice))?;
         let edited = edit::set(&definition, path.as_bytes(), value.as_bytes());
-        definition = edited.map_err(|error| failed(error.to_string()))?;
+        definition = edited.map_err(|error| failed(Message::ending_in(&error, &error.hint())))?;
     }
-    fold_flag(&definition).map_err(|invalid| failed(invalid.to_string()))
+    fold_flag(&definition).map_err(|invalid| failed(cause!("{invalid}")))
 }
 
 /// Says whether the flag is on, and for whom. The tip about --on is left out for `flag enable` and `flag disable`

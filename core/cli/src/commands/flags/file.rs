@@ -40,8 +40,8 @@ pub async fn import(
     // error must not quote the file.
     let input = Input::from_file(path)?.secret(client.options().keyring.is_some());
     let file: Value =
-        serde_json::from_str(&input.parse_to_json()?).map_err(|error| input.invalid(&error.to_string()))?;
-    let flags = flags_by_name(&file["flags"]).map_err(|error| input.invalid(&error.to_string()))?;
+        serde_json::from_str(&input.parse_to_json()?).map_err(|error| input.invalid(error.to_string()))?;
+    let flags = flags_by_name(&file["flags"]).map_err(|error| input.invalid(error.to_string()))?;
 
     let mut apply = Apply::default();
     // A split is a `fractional` rule, which divides the users by percentages.

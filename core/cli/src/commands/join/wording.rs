@@ -6,6 +6,7 @@
 //! tokens and passwords to replace.
 
 use cfgstore_client::environment::Name;
+use cfgstore_client::{Message, cause};
 use cfgstore_join::local::RoleChangeResponse;
 use cfgstore_join::{Kind, Node, pb};
 use cfgstore_links::Link;
@@ -200,8 +201,9 @@ pub const HOW_TO_MOVE_FIRST_MEMBER: &str =
 
 pub const HOW_TO_MOVE_JOINED_MEMBER: &str = "`cfgctl join --address NAME` with a new token";
 
-pub fn address_is_not_local(host: &str) -> String {
-    format!("{host} is not an address of this host; correct --address, or add --nat if it is forwarded here")
+pub fn address_is_not_local(host: &str) -> Message {
+    cause!("{host} is not an address of this host")
+        .hint("correct --address, or add --nat if it is forwarded here")
 }
 
 /// `commands` are those that give the member another address.

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use cfgstore_client::{Client, ErrorKind};
+use cfgstore_client::{Client, ErrorKind, cause};
 use tokio::time::{Instant, sleep_until};
 
 use super::source::Source;
@@ -170,10 +170,9 @@ impl<'a> Leases<'a> {
         if self.target.lease_renew(id).await?.is_some() {
             return Ok(());
         }
-        let message = format!(
-            "lease {id:x} expired at the target during the migration, so its keys are missing there; \
-             run the migration again with --force"
-        );
+        let message =
+            cause!("lease {id:x} expired at the target during the migration, so its keys are missing there")
+                .hint("run the migration again with --force");
         Err(cfgstore_client::Error::new(ErrorKind::Unavailable, message).into())
     }
 }

@@ -7,7 +7,7 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use cfgstore_client::{ChangeSet, ChangeSetState, Client, NotificationKind, ReleaseVerdict};
+use cfgstore_client::{ChangeSet, ChangeSetState, Client, NotificationKind, ReleaseVerdict, cause};
 use cfgstore_common::printable;
 use tokio::time::sleep;
 
@@ -62,10 +62,10 @@ impl<'a> ReleaseFollower<'a> {
             ended = self.poll_until_finished(started, output) => ended,
             signal = signals.next() => Err(Failure::interrupted(
                 signal,
-                &format!(
-                    "interrupted, but release {id} continues; follow it with `cfgctl release status {id} --follow`, or end \
-                     it with `cfgctl release withdraw {id}`"
-                ),
+                cause!("interrupted, but release {id} continues").hint(format!(
+                    "follow it with `cfgctl release status {id} --follow`, or end it with \
+                     `cfgctl release withdraw {id}`"
+                )),
             )),
         }
     }
@@ -98,9 +98,10 @@ impl<'a> ReleaseFollower<'a> {
             set = self.read_with_retries(output).await?;
             // A restored or new store may reuse the id. The time of the proposal tells the two change sets apart.
             if set.time_unix_ms != proposed_unix_ms {
-                return Err(Failure::new(&format!(
-                    "the store was replaced, and release {id} is now that of another change set; propose the change again"
-                )));
+                return Err(Failure::internal(
+                    cause!("the store was replaced, and release {id} is now that of another change set")
+                        .hint("propose the change again"),
+                ));
             }
         }
     }

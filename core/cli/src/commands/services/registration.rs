@@ -3,6 +3,7 @@
 
 use std::os::unix::ffi::OsStrExt;
 
+use cfgstore_client::cause;
 use cfgstore_client::services::{Check, Registration, Weights};
 
 use crate::arguments::{Fields, Register};
@@ -25,7 +26,8 @@ pub fn parse(Register { name, fields }: Register) -> Result<Registration, Failur
             .any(|end| file.ends_with(end.as_bytes())) =>
         {
             return Err(Failure::invalid(
-                "this name looks like a file; put @ before it to register what the file defines".to_owned(),
+                cause!("this name looks like a file")
+                    .hint("put @ before it to register what the file defines"),
             ));
         }
         _ => from_options(Input::from_argument(&name)?.text()?, fields),

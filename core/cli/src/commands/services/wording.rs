@@ -1,15 +1,17 @@
 //! The messages of `cfgctl service`.
 
 use cfgstore_client::services::Query;
-use cfgstore_client::{Error, ErrorKind};
+use cfgstore_client::{Error, ErrorKind, Message, cause};
 
 use crate::failure::Failure;
 
 pub const INSTANCE_HAS_NO_CHECK: &str =
     "note: without a check, the instance stays listed after its program has ended";
 
-pub const AGENT_HAS_NEVER_RUN: &str = "this command needs the agent of this host, and none has run for these members; name its socket \
-    with --endpoints unix:///PATH, or run the command on the host of the instance";
+pub fn agent_has_never_run() -> Message {
+    cause!("this command needs the agent of this host, and none has run for these members")
+        .hint("name its socket with --endpoints unix:///PATH, or run the command on the host of the instance")
+}
 
 const HOW_TO_REGISTER: &str = "`cfgctl service register NAME --port PORT` adds an instance";
 

@@ -36,18 +36,21 @@ pub enum CertificateError<'a> {
 impl From<CertificateError<'_>> for Failure {
     fn from(error: CertificateError<'_>) -> Failure {
         match error {
-            CertificateError::NameBelongsToMember { user } => Failure::invalid(format!(
-                "{user:?} has the certificate of a member: use --member, or choose another name"
-            )),
-            CertificateError::NameBelongsToUser { name } => Failure::invalid(format!(
-                "{name:?} does not have the certificate of a member: use --client, or choose another name"
-            )),
-            CertificateError::UnreadableHosts { name, error } => {
-                Failure::invalid(format!("{error}; name the hosts with --member {name}=HOST,…"))
-            }
-            CertificateError::InvalidName { name } => Failure::invalid(format!(
-                "{name:?} cannot name the files of a certificate: choose another name"
-            )),
+            CertificateError::NameBelongsToMember { user } => Failure::invalid(
+                cause!("{user:?} has the certificate of a member")
+                    .hint_after(": ", "use --member, or choose another name"),
+            ),
+            CertificateError::NameBelongsToUser { name } => Failure::invalid(
+                cause!("{name:?} does not have the certificate of a member")
+                    .hint_after(": ", "use --client, or choose another name"),
+            ),
+            CertificateError::UnreadableHosts { name, error } => Failure::invalid(
+                cause!("{error}").hint(format!("name the hosts with --member {name}=HOST,…")),
+            ),
+            CertificateError::InvalidName { name } => Failure::invalid(
+                cause!("{name:?} cannot name the files of a certificate")
+                    .hint_after(": ", "choose another name"),
+            ),
             CertificateError::DuplicateName { name } => {
                 Failure::invalid(format!("the name {name:?} is given twice"))
             }
@@ -109,13 +112,18 @@ impl From<ClusterInitError<'_>> for Failure {
                 "{} has no authority of a cluster: with --join, --dir must name that of the first members",
                 dir.display()
             )),
-            ClusterInitError::DuplicateMember { first, second } => Failure::invalid(format!(
-                "the members {first} and {second} have the same name or address: give each its own, such as 127.0.0.1 and \
-                 127.0.0.2 on one machine"
-            )),
-            ClusterInitError::UnquotablePath { path } => Failure::invalid(format!(
-                "the settings cannot name {path:?}: choose a path in UTF-8 without quotes and control characters"
-            )),
+            ClusterInitError::DuplicateMember { first, second } => Failure::invalid(
+                cause!("the members {first} and {second} have the same name or address").hint_after(
+                    ": ",
+                    "give each its own, such as 127.0.0.1 and 127.0.0.2 on one machine",
+                ),
+            ),
+            ClusterInitError::UnquotablePath { path } => {
+                Failure::invalid(cause!("the settings cannot name {path:?}").hint_after(
+                    ": ",
+                    "choose a path in UTF-8 without quotes and control characters",
+                ))
+            }
             ClusterInitError::DifferentInitialMembers { path } => {
                 Failure::invalid(cause!("{} lists other first members", path.display()).hint_after(
                     ": ",
@@ -124,7 +132,7 @@ impl From<ClusterInitError<'_>> for Failure {
                 ))
             }
             ClusterInitError::MissingAuthority { cert_file } => {
-                unusable_certificate(cert_file, "lacks its authority: restore ca.crt and ca.key")
+                unusable_certificate(cert_file, "lacks its authority", "restore ca.crt and ca.key")
             }
             ClusterInitError::HostNotInCertificate {
                 cert_file,
@@ -132,17 +140,16 @@ impl From<ClusterInitError<'_>> for Failure {
                 host,
             } => unusable_certificate(
                 cert_file,
-                &format!("is not valid for {host}: remove the files of {name}, also in peer/"),
+                &format!("is not valid for {host}"),
+                &format!("remove the files of {name}, also in peer/"),
             ),
         }
     }
 }
 
-fn unusable_certificate(cert_file: &Path, problem: &str) -> Failure {
-    Failure::invalid(format!(
-        "{} {problem}, or choose another --dir",
-        cert_file.display()
-    ))
+fn unusable_certificate(cert_file: &Path, problem: &str, hint: &str) -> Failure {
+    let message = cause!("{} {problem}", cert_file.display());
+    Failure::invalid(message.hint_after(": ", format!("{hint}, or choose another --dir")))
 }
 
 /// What is wrong with a `--member NAME=HOST,…`.
@@ -154,7 +161,10 @@ pub enum MemberError {
 
 pub fn invalid_member(argument: &str, error: MemberError) -> Failure {
     let reason = match error {
-        MemberError::MissingAddress => "has no address: use NAME=ADDRESS, as in a=10.0.0.1",
+        MemberError::MissingAddress => {
+            let message = cause!("--member {argument:?} has no address");
+            return Failure::invalid(message.hint_after(": ", "use NAME=ADDRESS, as in a=10.0.0.1"));
+        }
         MemberError::InvalidName => {
             "needs a name of letters, digits, dots, hyphens and underscores, other than ca and root"
         }

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use cfgstore_client::{Error, ErrorKind, Secret, cause};
+use cfgstore_client::{Error, ErrorKind, Message, Secret, cause};
 use cfgstore_tls::{ClientSettings, Connector, HandshakeError};
 use cfgstore_zookeeper::{Client, ClientError, ConnectRequest, Request};
 use tokio::net::TcpStream;
@@ -96,14 +96,16 @@ impl Dialer {
 }
 
 fn read_logins(file: &Path) -> Result<Vec<Secret>, Failure> {
-    let invalid = |why: &str| Failure::invalid(cause!("cannot use {}", file.display()).because(why));
-    let bytes = std::fs::read(file).map_err(|error| invalid(&error.to_string()))?;
-    let text =
-        Secret::new(cfgstore_common::text::decode(&bytes).map_err(|error| invalid(&error.to_string()))?);
+    let invalid = |why: Message| Failure::invalid(cause!("cannot use {}", file.display()).because(why));
+    let bytes = std::fs::read(file).map_err(|error| invalid(Message::of_io(&error)))?;
+    let text = Secret::new(
+        cfgstore_common::text::decode(&bytes)
+            .map_err(|error| invalid(Message::ending_in(&error, error.cause.hint())))?,
+    );
     let lines = text.expose().lines().filter(|line| !line.is_empty());
     let logins: Vec<Secret> = lines.map(Secret::new).collect();
     if logins.is_empty() || logins.iter().any(|login| !login.expose().contains(':')) {
-        return Err(invalid("expected lines of the form NAME:PASSWORD"));
+        return Err(invalid(cause!("expected lines of the form NAME:PASSWORD")));
     }
     Ok(logins)
 }

@@ -44,10 +44,10 @@ impl Search {
     pub fn new(request: &SearchKeysRequest) -> Result<Search> {
         let text = &request.text;
         if text.is_empty() || text.len() > MAX_TEXT_BYTES {
-            return Err(Error::invalid(format!(
-                "the text to find has {} bytes; give 1 to {MAX_TEXT_BYTES}",
-                text.len()
-            )));
+            return Err(Error::invalid(
+                cause!("the text to find has {} bytes", text.len())
+                    .hint(format!("give 1 to {MAX_TEXT_BYTES}")),
+            ));
         }
         let scope = Scope::try_from(request.scope)
             .map_err(|_| Error::invalid(format!("the scope {} is unknown", request.scope)))?;

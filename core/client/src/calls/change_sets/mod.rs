@@ -233,7 +233,7 @@ impl Client {
         let emergency_reason = checked_comment(emergency.unwrap_or_default().as_bytes())?.to_owned();
         if emergency.is_some() && emergency_reason.is_empty() {
             return Err(Error::invalid(
-                "the reason for the emergency is empty; say why the approvals cannot wait",
+                cause!("the reason for the emergency is empty").hint("say why the approvals cannot wait"),
             ));
         }
         let request = pb::PublishChangeSetRequest {

@@ -113,10 +113,8 @@ impl ChangeSet {
     pub(super) fn from_wire(keyspace: &Keyspace, wire: pb::ChangeSet) -> Result<ChangeSet> {
         // The generated getter would report an unknown state as open.
         let state = ChangeSetState::try_from(wire.state).map_err(|_| {
-            let message = format!(
-                "change set {} has a state of a newer version; upgrade this client",
-                wire.id
-            );
+            let message =
+                cause!("change set {} has a state of a newer version", wire.id).hint("upgrade this client");
             Error::new(ErrorKind::Unsupported, message)
         })?;
 

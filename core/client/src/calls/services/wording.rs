@@ -6,6 +6,7 @@ use cfgstore_common::printable;
 
 use super::registration::{MAX_CHECKS, MAX_DEPTH, MAX_REGISTRATION_BYTES, MAX_TAGS};
 use crate::error::Error;
+use crate::message::Message;
 
 /// Why a registration is refused.
 pub(super) enum RegistrationError<'a> {
@@ -21,10 +22,10 @@ pub(super) enum RegistrationError<'a> {
 impl From<RegistrationError<'_>> for Error {
     fn from(error: RegistrationError<'_>) -> Error {
         match error {
-            RegistrationError::TooLarge => Error::invalid(format!(
-                "a registration has at most {MAX_REGISTRATION_BYTES} bytes as JSON; keep large data in \
-                 a key"
-            )),
+            RegistrationError::TooLarge => Error::invalid(
+                cause!("a registration has at most {MAX_REGISTRATION_BYTES} bytes as JSON")
+                    .hint("keep large data in a key"),
+            ),
             RegistrationError::TooDeep => {
                 invalid_registration(&format_args!("it is nested more than {MAX_DEPTH} levels deep"))
             }
@@ -69,24 +70,21 @@ pub(super) enum CheckError {
     DuplicateId,
 }
 
-impl fmt::Display for CheckError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let message: &str = match self {
-            Self::NotExactlyOneKind => "give exactly one of ttl, http, tcp and command",
-            Self::IntervalTooShort => "interval and remove_after must be at least 1 s",
-            Self::ZeroDuration => "ttl and timeout must be longer than 0",
-            Self::DurationTooLong => "its times must be at most 30 days",
-            Self::TtlWithInterval => "a TTL check waits for heartbeats, so it has no interval and no timeout",
-            Self::HttpOptionsWithoutHttp => "only an HTTP check has a method, headers and tls_skip_verify",
-            Self::EmptyCommand => "the command names no program",
-            Self::DuplicateId => "the id is in use; choose another",
-        };
-        f.write_str(message)
-    }
-}
-
-impl From<CheckError> for String {
-    fn from(error: CheckError) -> String {
-        error.to_string()
+impl From<CheckError> for Message {
+    fn from(error: CheckError) -> Message {
+        match error {
+            CheckError::NotExactlyOneKind => cause!("give exactly one of ttl, http, tcp and command"),
+            CheckError::IntervalTooShort => cause!("interval and remove_after must be at least 1 s"),
+            CheckError::ZeroDuration => cause!("ttl and timeout must be longer than 0"),
+            CheckError::DurationTooLong => cause!("its times must be at most 30 days"),
+            CheckError::TtlWithInterval => {
+                cause!("a TTL check waits for heartbeats, so it has no interval and no timeout")
+            }
+            CheckError::HttpOptionsWithoutHttp => {
+                cause!("only an HTTP check has a method, headers and tls_skip_verify")
+            }
+            CheckError::EmptyCommand => cause!("the command names no program"),
+            CheckError::DuplicateId => cause!("the id is in use").hint("choose another"),
+        }
     }
 }

@@ -1,10 +1,9 @@
 //! The reasons why a copy or a move of keys is refused, and their messages.
 
-use std::fmt;
-
 use cfgstore_common::namespace::RESERVED_PREFIX;
 
 use crate::data::keyspace::printable;
+use crate::message::Message;
 
 /// Why keys are not copied or moved.
 pub(super) enum TransferError<'a> {
@@ -18,46 +17,45 @@ pub(super) enum TransferError<'a> {
     TargetsExist { first: String, more: usize },
 }
 
-impl fmt::Display for TransferError<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let message: &str = match self {
-            Self::ConcurrentChange => {
-                "nothing is written: another client has just changed the source or the target; try again"
+impl From<TransferError<'_>> for Message {
+    fn from(error: TransferError<'_>) -> Message {
+        match error {
+            TransferError::ConcurrentChange => {
+                cause!("nothing is written: another client has just changed the source or the target")
+                    .hint("try again")
             }
-            Self::TooManyKeys { count, limit } => &format!(
-                "nothing is written: the prefix has {count} keys, and one revision takes {limit}; use \
-                 several longer prefixes"
-            ),
-            Self::IncludesReservedKeys { name } => &format!(
+            TransferError::TooManyKeys { count, limit } => {
+                cause!("nothing is written: the prefix has {count} keys, and one revision takes {limit}")
+                    .hint("use several longer prefixes")
+            }
+            TransferError::IncludesReservedKeys { name } => cause!(
                 "{} includes cfgstore's own keys under {}, which cannot be copied, moved or replaced",
                 printable(name),
                 printable(RESERVED_PREFIX)
             ),
-            Self::SourceIsTarget { source } => &format!("{} is both source and target", printable(source)),
-            Self::PrefixesOverlap { source, target } => &format!(
-                "the prefixes {} and {} overlap; go through a third prefix beside them, in two steps",
+            TransferError::SourceIsTarget { source } => {
+                cause!("{} is both source and target", printable(source))
+            }
+            TransferError::PrefixesOverlap { source, target } => cause!(
+                "the prefixes {} and {} overlap",
                 printable(source),
                 printable(target)
-            ),
-            Self::CannotReseal { source, target } => &format!(
-                "nothing is written: key {} is sealed for its name; use a keyring that decrypts it and \
-                 whose patterns cover {}",
-                printable(source),
+            )
+            .hint("go through a third prefix beside them, in two steps"),
+            TransferError::CannotReseal { source, target } => cause!(
+                "nothing is written: key {} is sealed for its name",
+                printable(source)
+            )
+            .hint(format!(
+                "use a keyring that decrypts it and whose patterns cover {}",
                 printable(target)
-            ),
-            Self::TargetExists { first } => {
-                &format!("nothing is written: key {first} exists; --force replaces it")
+            )),
+            TransferError::TargetExists { first } => {
+                cause!("nothing is written: key {first} exists").hint("--force replaces it")
             }
-            Self::TargetsExist { first, more } => {
-                &format!("nothing is written: key {first} and {more} more exist; --force replaces them")
+            TransferError::TargetsExist { first, more } => {
+                cause!("nothing is written: key {first} and {more} more exist").hint("--force replaces them")
             }
-        };
-        f.write_str(message)
-    }
-}
-
-impl From<TransferError<'_>> for String {
-    fn from(error: TransferError<'_>) -> String {
-        error.to_string()
+        }
     }
 }

@@ -368,11 +368,13 @@ impl Watch {
                 (load.skips_history, self.must_load) = (true, true);
                 return self.connected(connection.clone());
             }
-            let message = format!(
-                "{} cannot continue from revision {}: history before {} is gone (compacted); read the current \
-                 state and watch from there",
-                self.what, self.next_revision, response.compact_revision
-            );
+            let message = cause!(
+                "{} cannot continue from revision {}: history before {} is gone (compacted)",
+                self.what,
+                self.next_revision,
+                response.compact_revision
+            )
+            .hint("read the current state and watch from there");
             return self.fail(Error::new(ErrorKind::Compacted, message));
         }
         let reason = &response.cancel_reason;

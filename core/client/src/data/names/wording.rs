@@ -5,6 +5,7 @@ use cfgstore_seal::is_managed;
 
 use crate::data::keyspace::printable;
 use crate::error::{Error, ErrorKind};
+use crate::message::Message;
 
 pub(super) fn unclear_name(name: &[u8], document: &[u8]) -> Error {
     let with_slash = [document, b"/", &name[document.len() + 1..]].concat();
@@ -120,11 +121,8 @@ pub(super) fn failed_edit(key: &[u8], path: &[u8], error: &EditError) -> Error {
     };
     Error::new(
         kind,
-        format!(
-            "cannot change {} in key {}: {error}",
-            printable(path),
-            printable(key)
-        ),
+        cause!("cannot change {} in key {}", printable(path), printable(key))
+            .because(Message::ending_in(error, &error.hint())),
     )
 }
 

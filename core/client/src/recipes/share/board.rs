@@ -46,7 +46,7 @@ impl ShareConfig {
             };
             Err(Error::new(
                 kind,
-                format!("{name} is {number}; pass {min} to {max}"),
+                cause!("{name} is {number}").hint(format!("pass {min} to {max}")),
             ))
         };
         Ok(ShareConfig {

@@ -167,9 +167,9 @@ impl Share {
     fn begin_rebalance(&self) -> Result<RebalanceGuard<'_>> {
         if self.0.is_rebalancing.swap(true, SeqCst) {
             let label = self.0.participant.keys.label();
-            return Err(Error::invalid(format!(
-                "{label}: another call is rebalancing this worker; wait until it returns"
-            )));
+            return Err(Error::invalid(
+                cause!("{label}: another call is rebalancing this worker").hint("wait until it returns"),
+            ));
         }
         Ok(RebalanceGuard(&self.0.is_rebalancing))
     }

@@ -149,14 +149,17 @@ impl Worker {
         let label = self.keys.label();
         let config = self.config.text();
         if let Some(other) = workers.iter().find(|kv| kv.value != config) {
-            return Err(Error::invalid(format!(
-                "{label}: its workers use {}, not \"{config}\"; pass their numbers, or stop all of them first",
-                printable(&other.value)
-            )));
+            return Err(Error::invalid(
+                cause!(
+                    "{label}: its workers use {}, not \"{config}\"",
+                    printable(&other.value)
+                )
+                .hint("pass their numbers, or stop all of them first"),
+            ));
         }
         if workers.len() >= MAX_WORKERS {
             let message =
-                format!("{label}: it has {MAX_WORKERS} workers, which is the limit; run fewer workers");
+                cause!("{label}: it has {MAX_WORKERS} workers, which is the limit").hint("run fewer workers");
             return Err(Error::new(ErrorKind::Exhausted, message));
         }
 

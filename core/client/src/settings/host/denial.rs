@@ -11,6 +11,7 @@ use std::path::Path;
 
 use cfgstore_os::effective_user_id;
 
+use crate::message::Message;
 use crate::{shell_word, sys};
 
 const GROUP_BITS: u32 = 0o070;
@@ -18,8 +19,8 @@ const GROUP_BITS: u32 = 0o070;
 /// Names the cause and the remedy after the system has denied access to `path`, which is a socket, a mirror's directory
 /// or the link to one. The remedy is never to join the server's unix group, because that group can read the secrets of
 /// all applications on the host.
-pub fn explain_denial(path: &Path) -> String {
-    explain_for_host(path) + cfgstore_os::container::entrypoint_advice()
+pub fn explain_denial(path: &Path) -> Message {
+    explain_for_host(path).followed_by("", cfgstore_os::container::entrypoint_advice().into())
 }
 
 /// Returns whether this process is denied entry to a directory.
@@ -29,7 +30,7 @@ pub(super) fn is_entry_denied(dir: &Path) -> bool {
     entered.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
 }
 
-fn explain_for_host(path: &Path) -> String {
+fn explain_for_host(path: &Path) -> Message {
     let user = sys::user_name(effective_user_id());
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
 
@@ -40,7 +41,7 @@ fn explain_for_host(path: &Path) -> String {
         .last()
         .unwrap_or(&path);
     let Ok(metadata) = denied_path.metadata() else {
-        return format!(
+        return cause!(
             "user {user} may not search a directory that {} leads through",
             denied_path.display()
         );
@@ -99,49 +100,67 @@ impl DenialCause {
         }
     }
 
-    fn message(self, user: &str, denied_path: &Path, metadata: &Metadata) -> String {
+    fn message(self, user: &str, denied_path: &Path, metadata: &Metadata) -> Message {
         let name = denied_path.display();
         let quoted_path = shell_word(denied_path);
         let mode = metadata.mode() & 0o777;
         let owner = sys::user_name(metadata.uid());
         let group = cfgstore_os::group_name(metadata.gid());
-        let how_to_grant = format!(
-            "for a site that this user runs, run `sudo cfgctl env setup ENVIRONMENT DIR`, or add --unix-user {user} to \
-             `sudo cfgctl env link`. For the user of nginx or Apache, run \
-             `sudo cfgctl env admit {user}`. For chosen keys, create a role, give cfgstored a rule such as --local-access \
-             user:{user}=ROLE (also a line of the file local-access in its data directory), and restart it. An administrator uses sudo"
+        let how_to_grant = cause!(
+            "for a site that this user runs, run `sudo cfgctl env setup ENVIRONMENT DIR`, or add \
+             --unix-user {user} to `sudo cfgctl env link`"
+        )
+        .hint_after(
+            ". ",
+            format!(
+                "For the user of nginx or Apache, run `sudo cfgctl env admit {user}`. For chosen keys, \
+                 create a role, give cfgstored a rule such as --local-access user:{user}=ROLE (also a line \
+                 of the file local-access in its data directory), and restart it. An administrator uses \
+                 sudo"
+            ),
         );
 
         match self {
-            DenialCause::OrdinaryPermissions => format!(
-                "user {user} may not use {name}, which belongs to {owner}:{group} and has mode {mode:o}: change its owner \
-                 or mode, or choose another directory"
-            ),
-            DenialCause::AccessListDisabled => format!(
-                "the mode {mode:o} of {name} disables the --local-access rules and the unix users of this host: restart cfgstored"
-            ),
-            DenialCause::NotInAccessList => format!(
-                "this host has access rules, links with unix users or web users, and none grants access to user {user}: {how_to_grant}"
-            ),
-            DenialCause::CreatedByRoot => format!(
-                "{name} belongs to root, as it does when root uses the store first: run `cfgctl stop --data-dir {quoted_path}` \
-                 and `chown -R {user}: {quoted_path}` as root"
-            ),
-            DenialCause::NotInGroup => {
-                format!("{name} is accessible only to user {owner} and the group {group}: {how_to_grant}")
-            }
-            DenialCause::GroupExcluded => {
-                format!(
-                    "{name} has mode {mode:o}, which excludes the group {group}: run `chmod 750 {quoted_path}`"
+            DenialCause::OrdinaryPermissions => cause!(
+                "user {user} may not use {name}, which belongs to {owner}:{group} and has mode {mode:o}"
+            )
+            .hint_after(": ", "change its owner or mode, or choose another directory"),
+            DenialCause::AccessListDisabled => cause!(
+                "the mode {mode:o} of {name} disables the --local-access rules and the unix users of this \
+                 host"
+            )
+            .hint_after(": ", "restart cfgstored"),
+            DenialCause::NotInAccessList => cause!(
+                "this host has access rules, links with unix users or web users, and none grants access to \
+                 user {user}"
+            )
+            .because(how_to_grant),
+            DenialCause::CreatedByRoot => {
+                cause!("{name} belongs to root, as it does when root uses the store first").hint_after(
+                    ": ",
+                    format!(
+                        "run `cfgctl stop --data-dir {quoted_path}` and `chown -R {user}: {quoted_path}` as \
+                         root"
+                    ),
                 )
             }
-            DenialCause::OwnerOnly => {
-                format!("{name} has mode {mode:o}, which grants access only to user {owner}: {how_to_grant}")
+            DenialCause::NotInGroup => {
+                cause!("{name} is accessible only to user {owner} and the group {group}")
+                    .because(how_to_grant)
             }
-            DenialCause::ClosedByServer => format!(
-                "cfgstored grants access to its group {group} only while authentication is disabled and the directory of its \
-                 socket has mode 750; otherwise, {how_to_grant}"
-            ),
+            DenialCause::GroupExcluded => {
+                cause!("{name} has mode {mode:o}, which excludes the group {group}")
+                    .hint_after(": ", format!("run `chmod 750 {quoted_path}`"))
+            }
+            DenialCause::OwnerOnly => {
+                cause!("{name} has mode {mode:o}, which grants access only to user {owner}")
+                    .because(how_to_grant)
+            }
+            DenialCause::ClosedByServer => cause!(
+                "cfgstored grants access to its group {group} only while authentication is disabled and the \
+                 directory of its socket has mode 750"
+            )
+            .hint(format!("otherwise, {how_to_grant}")),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The mistakes in a host's settings file, and their messages.
 
-use std::fmt;
+use crate::message::Message;
 
 const NAMES: &str = "endpoints, data_dir, user, password_file, ca_file, cert_file, key_file and server_name";
 
@@ -17,25 +17,28 @@ pub(super) enum SettingsError<'a> {
     InvalidCharacter,
 }
 
-impl fmt::Display for SettingsError<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let message: &str = match self {
-            Self::RelativePath { name } => &format!("{name} must be an absolute path"),
-            Self::InlinePassword => "every user reads this file, so name a password_file instead",
-            Self::UnknownSetting { name } => &format!("{name:?} is not a setting; the settings are {NAMES}"),
-            Self::FileTooLarge { limit } => {
-                &format!("it is larger than {limit} bytes; is it the right file?")
+impl From<SettingsError<'_>> for Message {
+    fn from(error: SettingsError<'_>) -> Message {
+        match error {
+            SettingsError::RelativePath { name } => cause!("{name} must be an absolute path"),
+            SettingsError::InlinePassword => {
+                cause!("every user reads this file, so name a password_file instead")
             }
-            Self::RepeatedSetting { name, first_line } => {
-                &format!("{name} is also set in line {first_line}; remove one")
+            SettingsError::UnknownSetting { name } => {
+                cause!("{name:?} is not a setting; the settings are {NAMES}")
             }
-            Self::NotAnAssignment => "expected `name = value`",
-            Self::TextAfterQuote => "text follows the closing quote",
-            Self::UnclosedQuote => "the closing quote is missing",
-            Self::InvalidCharacter => {
-                "the value has a control character or is not UTF-8; save the file as UTF-8"
+            SettingsError::FileTooLarge { limit } => {
+                cause!("it is larger than {limit} bytes; is it the right file?")
             }
-        };
-        f.write_str(message)
+            SettingsError::RepeatedSetting { name, first_line } => {
+                cause!("{name} is also set in line {first_line}").hint("remove one")
+            }
+            SettingsError::NotAnAssignment => cause!("expected `name = value`"),
+            SettingsError::TextAfterQuote => cause!("text follows the closing quote"),
+            SettingsError::UnclosedQuote => cause!("the closing quote is missing"),
+            SettingsError::InvalidCharacter => {
+                cause!("the value has a control character or is not UTF-8").hint("save the file as UTF-8")
+            }
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::paths::path;
-use cfgstore_client::{Error, ErrorKind, Result, WatchedKeys};
+use cfgstore_client::{Error, ErrorKind, Result, WatchedKeys, cause};
 use cfgstore_common::prefix_range_end;
 use cfgstore_mirror::{GenerationId, Snapshot};
 
@@ -30,7 +30,8 @@ pub(super) struct KeyStamps {
 impl WatchedName {
     pub fn new(store: &Store, name: &[u8]) -> Result<WatchedName> {
         if name.is_empty() {
-            let message = "the name is empty; name a key, a path, or a prefix that ends in a slash";
+            let message =
+                cause!("the name is empty").hint("name a key, a path, or a prefix that ends in a slash");
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
         let is_tree = name.ends_with(b"/");

@@ -4,7 +4,7 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 use std::time::Duration;
 
-use cfgstore_client::{Error, ErrorKind, Result, Timer};
+use cfgstore_client::{Error, ErrorKind, Result, Timer, cause};
 use cfgstore_os::{Epoll, EventFd};
 
 /// An epoll set of a flag and the connection that all value watches share. That of a single watch also has a timer.
@@ -63,6 +63,6 @@ impl Wakeups {
 }
 
 fn no_descriptor(error: io::Error) -> Error {
-    let message = format!("cannot set up a watch: {error}; check the limit on open files");
+    let message = cause!("cannot set up a watch: {error}").hint("check the limit on open files");
     Error::new(ErrorKind::Exhausted, message)
 }

@@ -7,6 +7,7 @@
 //! [`role_guard`] ties each of these checks to its command.
 
 use bytes::Bytes;
+use cfgstore_client::cause;
 use cfgstore_common::namespace::{CANARY_PREFIX, CHANGE_PREFIX};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_releases::{Candidate, canary_key};
@@ -109,7 +110,7 @@ async fn change_role(
         }
     }
     Err(errors::contention(
-        "other writes came first in each attempt; the role was not changed, try again",
+        cause!("other writes came first in each attempt").hint("the role was not changed, try again"),
     ))
 }
 

@@ -28,6 +28,7 @@ mod wording;
 
 use std::sync::Arc;
 
+use cfgstore_client::cause;
 use cfgstore_host::grpc::Request;
 use cfgstore_host::grpc::unread::bounded;
 use cfgstore_host::host::mirror::Mirror;
@@ -421,7 +422,7 @@ impl ChangeSets {
             }
         }
         Err(cfgstore_server_base::errors::contention(
-            "other writes came first in each attempt; nothing was changed, try again",
+            cause!("other writes came first in each attempt").hint("nothing was changed, try again"),
         ))
     }
 

@@ -10,6 +10,7 @@ use cfgstore_notify::{one_line, rfc3339};
 use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_server_base::errors;
+use cfgstore_server_base::errors::invalid;
 use cfgstore_store::KeyRange;
 use tonic::{Code, Status};
 
@@ -36,30 +37,37 @@ impl From<ProposalError<'_>> for Status {
     fn from(error: ProposalError<'_>) -> Status {
         match error {
             ProposalError::NoChanges => invalid("nothing would change, so there is nothing to propose"),
-            ProposalError::InvalidDescription { max_bytes } => invalid(format_args!(
+            ProposalError::InvalidDescription { max_bytes } => invalid(cause!(
                 "a change set needs a description, of 1 to {max_bytes} bytes"
             )),
-            ProposalError::ReservedKey => invalid(
-                "the keys below /_cfgstore/ are cfgstore's own, and cannot be in a change set",
-            ),
+            ProposalError::ReservedKey => {
+                invalid("the keys below /_cfgstore/ are cfgstore's own, and cannot be in a change set")
+            }
             ProposalError::DryRun => invalid("a proposal cannot be a dry run"),
-            ProposalError::DuplicateKey { key } => invalid(format_args!(
-                "the proposal changes {} twice",
-                key_text(key)
-            )),
+            ProposalError::DuplicateKey { key } => {
+                invalid(cause!("the proposal changes {} twice", key_text(key)))
+            }
             ProposalError::OverlappingDeletions => invalid("the deletions of a proposal must not overlap"),
-            ProposalError::TooManyKeys { max } => ErrorCode::TooManyChanges.attach(invalid(format_args!(
-                "a change set has at most {max} keys; propose fewer at a time"
-            ))),
-            ProposalError::TooLarge { max_bytes } => ErrorCode::TooManyChanges.attach(invalid(format_args!(
-                "the old and new values of a change set are limited to {max_bytes} bytes, which is twice --max-request-bytes; propose fewer keys at a time"
-            ))),
-            ProposalError::TooManyOpen { max_sets, max_mib } => Status::resource_exhausted(format!(
-                "cfgstore: at most {max_sets} change sets of together {max_mib} MiB can be open; publish or discard some first, or ask root, who sees all"
+            ProposalError::TooManyKeys { max } => ErrorCode::TooManyChanges.attach(invalid(
+                cause!("a change set has at most {max} keys").hint("propose fewer at a time"),
             )),
-            ProposalError::TooManyOpenOfUser { max_sets, max_mib } => Status::resource_exhausted(format!(
-                "cfgstore: one user can have at most {max_sets} open change sets of together {max_mib} MiB; publish or discard some of yours first"
+            ProposalError::TooLarge { max_bytes } => ErrorCode::TooManyChanges.attach(invalid(
+                cause!(
+                    "the old and new values of a change set are limited to {max_bytes} bytes, which is \
+                     twice --max-request-bytes"
+                )
+                .hint("propose fewer keys at a time"),
             )),
+            ProposalError::TooManyOpen { max_sets, max_mib } => {
+                cause!("cfgstore: at most {max_sets} change sets of together {max_mib} MiB can be open")
+                    .hint("publish or discard some first, or ask root, who sees all")
+                    .into_status(Code::ResourceExhausted)
+            }
+            ProposalError::TooManyOpenOfUser { max_sets, max_mib } => cause!(
+                "cfgstore: one user can have at most {max_sets} open change sets of together {max_mib} MiB"
+            )
+            .hint("publish or discard some of yours first")
+            .into_status(Code::ResourceExhausted),
         }
     }
 }
@@ -82,31 +90,43 @@ pub enum StepError<'a> {
 impl From<StepError<'_>> for Status {
     fn from(error: StepError<'_>) -> Status {
         match error {
-            StepError::BeingReleased { id } => Status::failed_precondition(format!(
-                "cfgstore: change set {id} is being released; advance or withdraw its release"
-            )),
-            StepError::AlreadyClosed { id, state } => Status::failed_precondition(format!(
-                "cfgstore: change set {id} was {}; for a further change, propose a new one",
+            StepError::BeingReleased { id } => cause!("cfgstore: change set {id} is being released")
+                .hint("advance or withdraw its release")
+                .into_status(Code::FailedPrecondition),
+            StepError::AlreadyClosed { id, state } => cause!(
+                "cfgstore: change set {id} was {}",
                 state.as_str_name().to_lowercase()
-            )),
-            StepError::WouldLosePeriod { id, action } => Status::failed_precondition(format!(
-                "cfgstore: change set {id} was scheduled with an end or to merge, which {action} would lose; schedule it that way again, or propose a new one"
-            )),
-            StepError::NotAmendable { id } => Status::failed_precondition(format!(
-                "cfgstore: change set {id} is not a running temporary change, so it cannot be amended; propose the values, and schedule them with an end"
-            )),
-            StepError::PeriodChangedSinceReview { id } => Status::failed_precondition(format!(
-                "cfgstore: the start or end of change set {id} is not the one that you saw; review it again, in the console or with a current cfgctl"
-            )),
-            StepError::TimelinesChangedSinceReview { id } => Status::failed_precondition(format!(
-                "cfgstore: the values over time of change set {id} are not those that you saw; review it again"
-            )),
+            )
+            .hint("for a further change, propose a new one")
+            .into_status(Code::FailedPrecondition),
+            StepError::WouldLosePeriod { id, action } => cause!(
+                "cfgstore: change set {id} was scheduled with an end or to merge, which {action} would lose"
+            )
+            .hint("schedule it that way again, or propose a new one")
+            .into_status(Code::FailedPrecondition),
+            StepError::NotAmendable { id } => {
+                cause!("cfgstore: change set {id} is not a running temporary change, so it cannot be amended")
+                    .hint("propose the values, and schedule them with an end")
+                    .into_status(Code::FailedPrecondition)
+            }
+            StepError::PeriodChangedSinceReview { id } => {
+                cause!("cfgstore: the start or end of change set {id} is not the one that you saw")
+                    .hint("review it again, in the console or with a current cfgctl")
+                    .into_status(Code::FailedPrecondition)
+            }
+            StepError::TimelinesChangedSinceReview { id } => {
+                cause!("cfgstore: the values over time of change set {id} are not those that you saw")
+                    .hint("review it again")
+                    .into_status(Code::FailedPrecondition)
+            }
             StepError::EmergencyWithoutReason => {
                 Status::invalid_argument("cfgstore: an emergency needs a reason")
             }
-            StepError::TooManyApprovals { max } => Status::resource_exhausted(format!(
-                "cfgstore: a change set takes at most {max} approvals; publish it, or propose a new one"
-            )),
+            StepError::TooManyApprovals { max } => {
+                cause!("cfgstore: a change set takes at most {max} approvals")
+                    .hint("publish it, or propose a new one")
+                    .into_status(Code::ResourceExhausted)
+            }
             StepError::MissingVerdict => {
                 Status::invalid_argument("cfgstore: a review needs the verdict APPROVE or REJECT")
             }
@@ -116,11 +136,14 @@ impl From<StepError<'_>> for Status {
                 } else {
                     "discard it"
                 };
-                Status::failed_precondition(format!("cfgstore: change set {id} is open; {remedy} first"))
+                let message = cause!("change set {id} is open").hint(format!("{remedy} first"));
+                errors::refusal(Code::FailedPrecondition, message)
             }
-            StepError::EraseBeforeEnd { id } => Status::failed_precondition(format!(
-                "cfgstore: change set {id} needs its values for its end; wait for that, or revert it first"
-            )),
+            StepError::EraseBeforeEnd { id } => {
+                cause!("cfgstore: change set {id} needs its values for its end")
+                    .hint("wait for that, or revert it first")
+                    .into_status(Code::FailedPrecondition)
+            }
         }
     }
 }
@@ -137,29 +160,38 @@ pub enum PeriodError<'a> {
 impl From<PeriodError<'_>> for Status {
     fn from(error: PeriodError<'_>) -> Status {
         match error {
-            PeriodError::Overlap { other_id } => Status::failed_precondition(format!(
-                "cfgstore: change set {other_id} changes the same field during that time; choose another time, or unschedule or revert it first"
-            )),
-            PeriodError::ReleaseWouldBlockEnd { other_id, end_unix_ms } => {
-                Status::failed_precondition(format!(
-                    "cfgstore: a release would block the end of change set {other_id}, which restores the same key at {}; \
-                     publish without a release, or propose again once that one has ended or is reverted",
-                    rfc3339(end_unix_ms)
-                ))
+            PeriodError::Overlap { other_id } => {
+                cause!("cfgstore: change set {other_id} changes the same field during that time")
+                    .hint("choose another time, or unschedule or revert it first")
+                    .into_status(Code::FailedPrecondition)
             }
-            PeriodError::EndPassed { id } => Status::failed_precondition(format!(
-                "cfgstore: the end of change set {id} has passed; schedule it again, or discard it"
-            )),
-            PeriodError::BeforeApprovedStart { id, start_unix_ms } => Status::failed_precondition(format!(
-                "cfgstore: approvals of change set {id} hold from {} on; to start earlier, schedule it again and get new approvals",
+            PeriodError::ReleaseWouldBlockEnd {
+                other_id,
+                end_unix_ms,
+            } => cause!(
+                "cfgstore: a release would block the end of change set {other_id}, which restores the same \
+                 key at {}",
+                rfc3339(end_unix_ms)
+            )
+            .hint("publish without a release, or propose again once that one has ended or is reverted")
+            .into_status(Code::FailedPrecondition),
+            PeriodError::EndPassed { id } => cause!("cfgstore: the end of change set {id} has passed")
+                .hint("schedule it again, or discard it")
+                .into_status(Code::FailedPrecondition),
+            PeriodError::BeforeApprovedStart { id, start_unix_ms } => cause!(
+                "cfgstore: approvals of change set {id} hold from {} on",
                 rfc3339(start_unix_ms)
-            )),
-            PeriodError::UnseenValue { id, key } => {
-                ErrorCode::Protected.attach(Status::failed_precondition(format!(
-                    "cfgstore: protected: reviewers have not seen the value that {} would get; ask them to approve change set {id} again",
+            )
+            .hint("to start earlier, schedule it again and get new approvals")
+            .into_status(Code::FailedPrecondition),
+            PeriodError::UnseenValue { id, key } => ErrorCode::Protected.attach(
+                cause!(
+                    "cfgstore: protected: reviewers have not seen the value that {} would get",
                     key_text(key)
-                )))
-            }
+                )
+                .hint(format!("ask them to approve change set {id} again"))
+                .into_status(Code::FailedPrecondition),
+            ),
         }
     }
 }
@@ -185,11 +217,12 @@ impl From<RevertError> for Status {
             RevertError::NotPublished { id } => Status::failed_precondition(format!(
                 "cfgstore: change set {id} was not published, so there is nothing to revert"
             )),
-            RevertError::WouldMakeTemporaryPermanent { id, temporary_id } => {
-                Status::failed_precondition(format!(
-                    "cfgstore: reverting change set {id} would bring back change set {temporary_id} without its end; propose those values again, and schedule them with an end"
-                ))
-            }
+            RevertError::WouldMakeTemporaryPermanent { id, temporary_id } => cause!(
+                "cfgstore: reverting change set {id} would bring back change set {temporary_id} without its \
+                 end"
+            )
+            .hint("propose those values again, and schedule them with an end")
+            .into_status(Code::FailedPrecondition),
             RevertError::ReplacedByAmendment { id, amendment_id } => Status::failed_precondition(format!(
                 "cfgstore: change set {amendment_id} has replaced change set {id}; revert that one"
             )),
@@ -221,22 +254,23 @@ impl From<PermissionError<'_>> for Status {
                 } else {
                     "add users and enable authentication"
                 };
-                Status::failed_precondition(format!(
-                    "cfgstore: a review needs an authenticated user; {advice}"
-                ))
+                let message = cause!("a review needs an authenticated user").hint(advice);
+                errors::refusal(Code::FailedPrecondition, message)
             }
-            PermissionError::ReviewerIsAuthor => {
-                denied("the author of a change set cannot review it; ask another user, or discard it")
-            }
-            PermissionError::ReviewerUnderAccessRule => denied(
-                "a review needs a user with all its roles, not a local access rule; log in as the reviewer",
+            PermissionError::ReviewerIsAuthor => denied(
+                cause!("the author of a change set cannot review it").hint("ask another user, or discard it"),
             ),
-            PermissionError::ReviewerLacksRole { role } => denied(format!(
-                "a review of this change set needs the role {role:?}; ask a user who has it"
-            )),
-            PermissionError::EmergencyNeedsRoot => {
-                denied("only root can publish in an emergency; get the approvals, or ask an administrator")
-            }
+            PermissionError::ReviewerUnderAccessRule => denied(
+                cause!("a review needs a user with all its roles, not a local access rule")
+                    .hint("log in as the reviewer"),
+            ),
+            PermissionError::ReviewerLacksRole { role } => denied(
+                cause!("a review of this change set needs the role {role:?}").hint("ask a user who has it"),
+            ),
+            PermissionError::EmergencyNeedsRoot => denied(
+                cause!("only root can publish in an emergency")
+                    .hint("get the approvals, or ask an administrator"),
+            ),
             PermissionError::DiscardNeedsAuthorOrRoot => {
                 denied("only its author and root can discard a change set; a reviewer can reject it")
             }
@@ -325,10 +359,6 @@ pub enum CopyKind {
 pub enum ExposureRemedy {
     EraseAndCompact,
     CompactTo(i64),
-}
-
-fn invalid(text: impl std::fmt::Display) -> Status {
-    Status::invalid_argument(format!("cfgstore: {text}"))
 }
 
 fn denied(text: impl Into<Message>) -> Status {

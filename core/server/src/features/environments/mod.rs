@@ -22,6 +22,7 @@ mod wording;
 
 use std::sync::Arc;
 
+use cfgstore_client::cause;
 use cfgstore_client::environment::{MAX_VARIABLES, Name, Problem, check_name};
 use cfgstore_host::grpc::unread::bounded;
 use cfgstore_host::grpc::{Reply, Request};
@@ -101,7 +102,7 @@ fn validate_and_audit<'a, T>(
 
 /// Returns the error for a call that has lost its race with other writes.
 fn contention_error() -> Status {
-    errors::contention("other writes came first; nothing was changed, try again")
+    errors::contention(cause!("other writes came first").hint("nothing was changed, try again"))
 }
 
 /// The gRPC methods.

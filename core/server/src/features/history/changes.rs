@@ -10,7 +10,7 @@ use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_server_base::errors;
 use cfgstore_store::{ChangeFilter, KeyRange, LoggedChange, State};
 use futures_util::{Stream, StreamExt, stream};
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 use super::to_wire;
 use crate::context::Context;
@@ -64,7 +64,8 @@ pub(super) async fn stream(
     };
     let interest = ctx.hub.interest(&request.key, &request.range_end);
     let follower = Follower {
-        interest: interest.map_err(|limit| Status::resource_exhausted(errors::too_many_watches(limit)))?,
+        interest: interest
+            .map_err(|limit| errors::too_many_watches(limit).into_status(Code::ResourceExhausted))?,
         stopped: Box::pin(ctx.stop.stopped()),
         ctx,
         request,

@@ -6,6 +6,7 @@ pub(super) mod edit;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cfgstore_client::cause;
 use cfgstore_client::paths::prefix::is_open_ended;
 use cfgstore_host::grpc::unread::{MAX_RESPONSE_BYTES, bounded};
 use cfgstore_host::grpc::{Reply, Request, keys_text};
@@ -84,9 +85,11 @@ fn keys_at(
         .map(|record| record.key().len() + record.value().len())
         .sum();
     if bytes > max_bytes {
-        return Err(Status::resource_exhausted(format!(
-            "cfgstore: these keys take {bytes} bytes, but a response is limited to {max_bytes}: ask for fewer keys at a time"
-        )));
+        return Err(cause!(
+            "cfgstore: these keys take {bytes} bytes, but a response is limited to {max_bytes}"
+        )
+        .hint_after(": ", "ask for fewer keys at a time")
+        .into_status(Code::ResourceExhausted));
     }
     let key_at = |record: &cfgstore_store::Record| pb::KeyAt {
         key: record.key_bytes(),
@@ -178,9 +181,10 @@ impl HistoryService {
                 return self.ctx.build_write_response(keys, respond).await;
             }
         }
-        Err(errors::contention(format!(
-            "concurrent writes changed the keys in each of {ATTEMPTS} attempts; nothing was applied, try again"
-        )))
+        Err(errors::contention(
+            cause!("concurrent writes changed the keys in each of {ATTEMPTS} attempts")
+                .hint("nothing was applied, try again"),
+        ))
     }
 }
 

@@ -12,6 +12,7 @@ mod wording;
 
 use std::sync::Arc;
 
+use cfgstore_client::cause;
 use cfgstore_client::environment::Name;
 use cfgstore_common::namespace::INVITE_PREFIX;
 use cfgstore_host::grpc::{Reply, Request};
@@ -282,7 +283,7 @@ impl Invitations {
             }
         }
         Err(errors::contention(
-            "other invitations changed meanwhile; try again",
+            cause!("other invitations changed meanwhile").hint("try again"),
         ))
     }
 }

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, UNIX_EPOCH};
 
+use cfgstore_client::cause;
 use cfgstore_common::IgnorePoison;
 use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_join::{Address, Authorities, Keychain, Kind, Node, enroll, pb};
@@ -23,7 +24,7 @@ use cfgstore_store::AuthCommand;
 use cfgstore_tls::UnverifiedCertificate;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 use super::records::{self, JoinRecords};
 use super::{Join, registered_kind, status_from_error};
@@ -224,9 +225,9 @@ impl Join {
                 return Ok(response.key);
             }
         }
-        Err(Status::unavailable(
-            "no reachable member has the key of the new CA; start the missing member, or remove it and run `cfgctl cluster rotate-ca`",
-        ))
+        Err(cause!("no reachable member has the key of the new CA")
+            .hint("start the missing member, or remove it and run `cfgctl cluster rotate-ca`")
+            .into_status(Code::Unavailable))
     }
 
     /// Saves the changed keychain, and renews the certificate if that is due.
@@ -305,10 +306,9 @@ impl Join {
             return Ok(Response::new(pb::RotateCaResponse { waiting_for: awaited }));
         }
         if !awaited.is_empty() && !is_stuck {
-            return Err(Status::failed_precondition(format!(
-                "the last rotation still waits for {}; start or remove each, and repeat the command",
-                awaited.join(", ")
-            )));
+            return Err(cause!("the last rotation still waits for {}", awaited.join(", "))
+                .hint("start or remove each, and repeat the command")
+                .into_status(Code::FailedPrecondition));
         }
 
         // The new key is saved before the records name its CA.

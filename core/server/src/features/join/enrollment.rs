@@ -11,6 +11,7 @@
 
 use std::time::Duration;
 
+use cfgstore_client::cause;
 use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_join::{Address, Kind, Token, check_name, dial, enroll, now, pb};
 use cfgstore_server_base::errors;
@@ -18,7 +19,7 @@ use cfgstore_store::Caller;
 use cfgstore_tls::{PublicKey, UnverifiedCertificate};
 use futures_util::future::join_all;
 use tokio::io::AsyncReadExt;
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 use super::records::{self, Identity, JoinRecords, JoinStage, TokenRecord};
 use super::wording::{JoinError, TokenError};
@@ -228,7 +229,9 @@ impl Join {
         self.ctx.refuse_if_superseded(tonic::Code::Unavailable)?;
         // A restored cluster still has the names of its former members, and is about to delete them.
         if self.is_founding.load(std::sync::atomic::Ordering::SeqCst) {
-            return Err(Status::unavailable("the cluster is still starting; try again"));
+            return Err(cause!("the cluster is still starting")
+                .hint("try again")
+                .into_status(Code::Unavailable));
         }
 
         // The rate limiter is made for passwords, and counts repeated attempts with the same guess as one failure. A
@@ -236,9 +239,11 @@ impl Join {
         let id = token.id();
         let from = caller.address.as_deref().unwrap_or_default();
         let attempt = self.rate_limiter.attempt(&id, from, rand::random::<u64>());
-        let attempt = attempt
-            .await
-            .map_err(|_| Status::resource_exhausted("too many failed attempts; wait a minute"))?;
+        let attempt = attempt.await.map_err(|_| {
+            cause!("too many failed attempts")
+                .hint("wait a minute")
+                .into_status(Code::ResourceExhausted)
+        })?;
 
         // A token with a wrong secret counts as unknown.
         self.ctx.linearizable().await?;

@@ -24,7 +24,7 @@ mod wording;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
-use cfgstore_client::{Error, ErrorKind};
+use cfgstore_client::{Error, ErrorKind, cause};
 use cfgstore_common::IgnorePoison;
 use cfgstore_host::host::mirror::Mirror;
 use cfgstore_join::{IdentityFolder, Keychain, Node};
@@ -134,7 +134,9 @@ impl Join {
     fn node(&self) -> Result<&Node, Status> {
         self.ctx.config.node.as_ref().ok_or_else(|| {
             let advice = "`cfgctl cluster create` turns a single host into a cluster that has them";
-            Status::failed_precondition(format!("this store has no join tokens; {advice}"))
+            cause!("this store has no join tokens")
+                .hint(advice)
+                .into_status(Code::FailedPrecondition)
         })
     }
 
@@ -180,5 +182,5 @@ pub fn status_from_error(error: Error) -> Status {
         ErrorKind::Exhausted => Code::ResourceExhausted,
         _ => Code::Internal,
     };
-    error.exact().into_status(code)
+    error.to_status(code)
 }

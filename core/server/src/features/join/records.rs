@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use cfgstore_client::cause;
 use cfgstore_common::IgnorePoison;
 use cfgstore_common::namespace::JOIN_PREFIX;
 use cfgstore_join::MissingMachine;
@@ -27,7 +28,7 @@ use cfgstore_store::{Caller, CheckLimits, Command, Outcome, Range, State, Txn, p
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::Join;
 use super::wording::{JoinError, TokenError};
@@ -35,7 +36,12 @@ use crate::features::change_sets::records::{put_or_delete, require_revision, req
 
 const MAX_ATTEMPTS: u64 = 30;
 const MAX_BATCH_SIZE: usize = 16;
-const BUSY_MESSAGE: &str = "too many hosts join at once; repeat the command";
+
+fn busy_error() -> Status {
+    cause!("too many hosts join at once")
+        .hint("repeat the command")
+        .into_status(Code::Unavailable)
+}
 
 /// A change of the records for one join, which returns the identity that it concerns.
 type JoinStep = Box<dyn Fn(&mut JoinRecords) -> Result<Identity, Status> + Send + Sync>;
@@ -394,7 +400,7 @@ impl Join {
                 return Ok(result);
             }
         }
-        Err(Status::unavailable(BUSY_MESSAGE))
+        Err(busy_error())
     }
 
     /// Like [`Join::update_records`], but commits the steps of several concurrent joins together. When a deployment
@@ -413,7 +419,7 @@ impl Join {
             match own_result.try_recv() {
                 Ok(result) => return result,
                 // The caller that had taken this step into its batch was cancelled.
-                Err(oneshot::error::TryRecvError::Closed) => return Err(Status::unavailable(BUSY_MESSAGE)),
+                Err(oneshot::error::TryRecvError::Closed) => return Err(busy_error()),
                 Err(oneshot::error::TryRecvError::Empty) => self.commit_batch(self.take_batch()).await,
             }
         }

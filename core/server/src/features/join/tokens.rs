@@ -10,11 +10,12 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::SeqCst;
 
+use cfgstore_client::cause;
 use cfgstore_common::person::USER_PREFIX;
 use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_join::{Address, HOST_USER_PREFIX, Kind, Node, Token, now, pb};
 use cfgstore_store::{AuthCommand, Caller, ROOT, State};
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 use super::Join;
 use super::records::{JoinRecords, TokenRecord};
@@ -37,7 +38,9 @@ const MAX_NAME_BYTES: usize = 200;
 const PASSWORD_LOGIN_TTL_SECS: u64 = 8 * HOUR_SECS;
 
 fn no_such_token() -> Status {
-    Status::not_found("no token has this id; see `cfgctl token list`")
+    cause!("no token has this id")
+        .hint("see `cfgctl token list`")
+        .into_status(Code::NotFound)
 }
 
 /// Checks the form of a request, and returns the kind of token that it asks for.

@@ -33,7 +33,9 @@ impl From<TokenRequestError> for Status {
                 "the users of hosts and of SSO cannot be given a token; people with SSO get theirs in the console"
             }
             TokenRequestError::MemberWithRights => {
-                "a member has all keys, so its token takes no role or prefix; use --local-access to limit its programs"
+                return cause!("a member has all keys, so its token takes no role or prefix")
+                    .hint("use --local-access to limit its programs")
+                    .into_status(Code::InvalidArgument);
             }
             TokenRequestError::WriteVariablesWithoutHost => {
                 "--write-variables is only for the token of a host; members and users may write the variables among their keys"
@@ -101,36 +103,38 @@ impl From<TokenError<'_>> for Status {
                  `cfgctl user grant-role` or `revoke-role`",
             )
             .into_status(Code::FailedPrecondition),
-            TokenError::UserWithoutRole => Status::invalid_argument(
-                "the user has no role yet; add --prefix or --role, such as --role root for an administrator",
-            ),
-            TokenError::UnknownRole { role } => Status::not_found(format!(
-                "the role {role:?} does not exist; add it, or use --prefix"
-            )),
-            TokenError::TooManyTokens { max } => {
-                Status::resource_exhausted(format!("the cluster has {max} tokens; revoke some"))
-            }
+            TokenError::UserWithoutRole => cause!("the user has no role yet")
+                .hint("add --prefix or --role, such as --role root for an administrator")
+                .into_status(Code::InvalidArgument),
+            TokenError::UnknownRole { role } => cause!("the role {role:?} does not exist")
+                .hint("add it, or use --prefix")
+                .into_status(Code::NotFound),
+            TokenError::TooManyTokens { max } => cause!("the cluster has {max} tokens")
+                .hint("revoke some")
+                .into_status(Code::ResourceExhausted),
             TokenError::NotSignedIn => {
                 Status::permission_denied("sign in with a password or SSO to get a token for yourself")
             }
-            TokenError::CaIsRotating => Status::failed_precondition(
-                "this kind of token must wait until the rotation of the CA has finished; `cfgctl cluster status` \
-                 names any member that holds it up",
-            ),
+            TokenError::CaIsRotating => {
+                cause!("this kind of token must wait until the rotation of the CA has finished")
+                    .hint("`cfgctl cluster status` names any member that holds it up")
+                    .into_status(Code::FailedPrecondition)
+            }
             TokenError::ClusterNotReady => Status::unavailable("the cluster is still being created"),
             TokenError::InvalidTtl => Status::invalid_argument("--ttl must be between 1s and 3650d"),
-            TokenError::PersonalTokenNotExtendable => Status::invalid_argument(
-                "this token ends with its owner's sign-in; get a new one in the console",
-            ),
+            TokenError::PersonalTokenNotExtendable => cause!("this token ends with its owner's sign-in")
+                .hint("get a new one in the console")
+                .into_status(Code::InvalidArgument),
             TokenError::Expired => unusable_token("has expired"),
             TokenError::UsedUp => unusable_token("is used up"),
-            TokenError::Unknown => ErrorCode::TokenUnknown.attach(Status::permission_denied(format!(
-                "{UNKNOWN_TOKEN}; get a new one with `cfgctl token create`"
-            ))),
-            TokenError::WrongKind { kind } => Status::permission_denied(format!(
-                "this is a {} token; get one of the right kind with `cfgctl token create`",
-                kind.name()
-            )),
+            TokenError::Unknown => ErrorCode::TokenUnknown.attach(
+                cause!("{UNKNOWN_TOKEN}")
+                    .hint("get a new one with `cfgctl token create`")
+                    .into_status(Code::PermissionDenied),
+            ),
+            TokenError::WrongKind { kind } => cause!("this is a {} token", kind.name())
+                .hint("get one of the right kind with `cfgctl token create`")
+                .into_status(Code::PermissionDenied),
             TokenError::LacksOptions { missing_options } => {
                 let message = cause!("the token lacks what this host's links or access rules need");
                 let hint = format!(
@@ -176,22 +180,29 @@ pub enum JoinError<'a> {
 impl From<JoinError<'_>> for Status {
     fn from(error: JoinError<'_>) -> Status {
         match error {
-            JoinError::UnknownIdentity => Status::not_found(
-                "the cluster does not know this host or login, which may have been removed; use a new token",
-            ),
-            JoinError::Removed => Status::permission_denied(
-                "this host was removed from the cluster; run `cfgctl join` with a new token",
-            ),
-            JoinError::LoginEnded => {
-                Status::permission_denied("this login has ended; run `cfgctl login` with a new token")
+            JoinError::UnknownIdentity => {
+                cause!("the cluster does not know this host or login, which may have been removed")
+                    .hint("use a new token")
+                    .into_status(Code::NotFound)
             }
-            JoinError::OptionsDifferFromEarlierAttempt { name } => Status::already_exists(format!(
-                "this host began to join as {name} with other options; repeat those, or run `cfgctl cluster remove {name}` on a member"
-            )),
-            JoinError::ClusterFull { kind, limit } => Status::failed_precondition(format!(
-                "a cluster has at most {limit} {}s; remove one first",
-                kind.name()
-            )),
+            JoinError::Removed => cause!("this host was removed from the cluster")
+                .hint("run `cfgctl join` with a new token")
+                .into_status(Code::PermissionDenied),
+            JoinError::LoginEnded => cause!("this login has ended")
+                .hint("run `cfgctl login` with a new token")
+                .into_status(Code::PermissionDenied),
+            JoinError::OptionsDifferFromEarlierAttempt { name } => {
+                cause!("this host began to join as {name} with other options")
+                    .hint(format!(
+                        "repeat those, or run `cfgctl cluster remove {name}` on a member"
+                    ))
+                    .into_status(Code::AlreadyExists)
+            }
+            JoinError::ClusterFull { kind, limit } => {
+                cause!("a cluster has at most {limit} {}s", kind.name())
+                    .hint("remove one first")
+                    .into_status(Code::FailedPrecondition)
+            }
             JoinError::NameTaken { name, owner } => taken(format!("the name {name}"), "--name", owner),
             JoinError::AddressTaken { address, owner } => {
                 taken(format!("the address {}", address.endpoint()), "--address", owner)
@@ -206,13 +217,15 @@ impl From<JoinError<'_>> for Status {
                 } else {
                     ""
                 };
-                Status::failed_precondition(format!(
-                    "the member {member} cannot reach this host at {target}; {advice_on_dns}open that port in the firewall, or correct --address"
-                ))
+                cause!("the member {member} cannot reach this host at {target}")
+                    .hint(format!(
+                        "{advice_on_dns}open that port in the firewall, or correct --address"
+                    ))
+                    .into_status(Code::FailedPrecondition)
             }
-            JoinError::EphemeralHostCannotRejoin => {
-                Status::already_exists("the token differs from this host's; join under a new name")
-            }
+            JoinError::EphemeralHostCannotRejoin => cause!("the token differs from this host's")
+                .hint("join under a new name")
+                .into_status(Code::AlreadyExists),
             JoinError::NotAMachine => {
                 Status::permission_denied("this key belongs to a login, not to a machine")
             }
@@ -232,34 +245,39 @@ pub enum MembershipError<'a> {
 impl From<MembershipError<'_>> for Status {
     fn from(error: MembershipError<'_>) -> Status {
         match error {
-            MembershipError::CannotChangeItself => {
-                Status::unavailable("another member must change this one; check that it reaches them")
+            MembershipError::CannotChangeItself => cause!("another member must change this one")
+                .hint("check that it reaches them")
+                .into_status(Code::Unavailable),
+            MembershipError::UnknownNode => cause!("no member or host has this name")
+                .hint("see `cfgctl cluster status`")
+                .into_status(Code::NotFound),
+            MembershipError::OnlyMember => cause!("this is the only member")
+                .hint("let another one join first")
+                .into_status(Code::FailedPrecondition),
+            MembershipError::NoMajority { silent } => cause!("the others would have no majority")
+                .hint(format!("first start or remove {silent:?}"))
+                .into_status(Code::FailedPrecondition),
+            MembershipError::OnlyCopyOfMasterKey => {
+                cause!("no other member has the master key of the secrets yet")
+                    .hint("see `cfgctl cluster status`")
+                    .into_status(Code::FailedPrecondition)
             }
-            MembershipError::UnknownNode => {
-                Status::not_found("no member or host has this name; see `cfgctl cluster status`")
-            }
-            MembershipError::OnlyMember => {
-                Status::failed_precondition("this is the only member; let another one join first")
-            }
-            MembershipError::NoMajority { silent } => Status::failed_precondition(format!(
-                "the others would have no majority; first start or remove {silent:?}"
-            )),
-            MembershipError::OnlyCopyOfMasterKey => Status::failed_precondition(
-                "no other member has the master key of the secrets yet; see `cfgctl cluster status`",
-            ),
         }
     }
 }
 
 fn unusable_token(state: &str) -> Status {
-    Status::permission_denied(format!(
-        "the token {state}; get a new one with `cfgctl token create`"
-    ))
+    cause!("the token {state}")
+        .hint("get a new one with `cfgctl token create`")
+        .into_status(Code::PermissionDenied)
 }
 
 /// Says that the machine `owner` has `what` already, and that `option` chooses another.
 fn taken(what: String, option: &str, owner: &str) -> Status {
-    Status::already_exists(format!(
-        "{what} is taken; choose another with {option}, or if that machine is gone, run `cfgctl cluster remove {owner}` on a member"
-    ))
+    cause!("{what} is taken")
+        .hint(format!(
+            "choose another with {option}, or if that machine is gone, run `cfgctl cluster remove {owner}` \
+             on a member"
+        ))
+        .into_status(Code::AlreadyExists)
 }

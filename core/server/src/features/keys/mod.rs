@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cfgstore_client::browse::{Listing, Next, Search, Span, Spans};
+use cfgstore_client::cause;
 use cfgstore_host::grpc::unread::bounded;
 use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_proto::cfgstore::v1 as pb;
@@ -48,9 +49,9 @@ impl Default for SearchPool {
 impl SearchPool {
     async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
         let _permit = self.permits.try_acquire().map_err(|_| {
-            Status::resource_exhausted(format!(
-                "cfgstore: this member already runs {MAX_CONCURRENT_SEARCHES} searches; try again in a moment"
-            ))
+            cause!("cfgstore: this member already runs {MAX_CONCURRENT_SEARCHES} searches")
+                .hint("try again in a moment")
+                .into_status(Code::ResourceExhausted)
         })?;
         self.workers.run(work).await
     }

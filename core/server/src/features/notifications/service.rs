@@ -4,8 +4,9 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cfgstore_client::{Message, cause};
 use cfgstore_host::grpc::{Reply, Request, keys_text};
-use cfgstore_notify::{Email, Failure, Kind, Rule, Slack, Target, Webhook};
+use cfgstore_notify::{Email, Failure, Kind, Rule, Slack, Target, TargetNotAllowed, Webhook};
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::change::Kind as WireKind;
@@ -15,7 +16,7 @@ use cfgstore_store::{
 };
 use cfgstore_vocabulary::release_0_6::HISTORY_LOST;
 use tokio::time::Instant;
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 use super::history::messages_between;
 use super::{Notifier, events};
@@ -36,11 +37,11 @@ impl Notifier {
         let keys = keys_text(KeyRange::new(&rule.key, &rule.range_end));
         request.describe(|_| format!("rule {} on {keys}", rule.name));
         rule.check()
-            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+            .map_err(|error| Message::ending_in(&error, error.hint()).into_status(Code::InvalidArgument))?;
         let allowed = self.sender.allowed_targets();
-        allowed
-            .check(&rule.target)
-            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        allowed.check(&rule.target).map_err(|error| {
+            Message::ending_in(&error, TargetNotAllowed::HINT).into_status(Code::InvalidArgument)
+        })?;
         let command = Command::SetNotification(SetNotification {
             name: rule.name.clone(),
             rule: Some(rule.to_bytes().into()),
@@ -245,9 +246,9 @@ fn from_wire(wire: pb::Notification) -> Result<Rule, Status> {
             password: email.password,
         }),
         None => {
-            return Err(Status::invalid_argument(
-                "the notification has no target; specify a webhook, Slack, e-mail or DogStatsD",
-            ));
+            return Err(cause!("the notification has no target")
+                .hint("specify a webhook, Slack, e-mail or DogStatsD")
+                .into_status(Code::InvalidArgument));
         }
     };
     Ok(Rule {

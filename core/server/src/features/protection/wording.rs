@@ -1,8 +1,10 @@
 //! The errors and warnings about the rules of protected prefixes.
 
+use cfgstore_client::cause;
 use cfgstore_host::grpc::keys_text;
+use cfgstore_server_base::errors::invalid;
 use cfgstore_store::KeyRange;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::features::ready_roles::APPROVER;
 
@@ -22,42 +24,41 @@ impl From<RuleError<'_>> for Status {
     fn from(error: RuleError<'_>) -> Status {
         match error {
             RuleError::PrefixLength { max_bytes } => {
-                invalid(&format!("a protected prefix has 1 to {max_bytes} bytes"))
+                invalid(cause!("a protected prefix has 1 to {max_bytes} bytes"))
             }
-            RuleError::PrefixIsPattern => {
-                invalid("a prefix is not a pattern, and covers all keys that begin with it; leave out the *")
-            }
+            RuleError::PrefixIsPattern => invalid(
+                cause!("a prefix is not a pattern, and covers all keys that begin with it")
+                    .hint("leave out the *"),
+            ),
             RuleError::PrefixIsReserved => {
                 invalid("the keys below /_cfgstore/ are cfgstore's own, and cannot be protected")
             }
             RuleError::TooManyApprovals { max } => {
-                invalid(&format!("a rule can require at most {max} approvals"))
+                invalid(cause!("a rule can require at most {max} approvals"))
             }
-            RuleError::ApprovalsNeedAuth => Status::failed_precondition(
-                "cfgstore: approvals need authentication; add users and enable it, or require 0 approvals",
-            ),
+            RuleError::ApprovalsNeedAuth => cause!("cfgstore: approvals need authentication")
+                .hint("add users and enable it, or require 0 approvals")
+                .into_status(Code::FailedPrecondition),
             RuleError::MissingApproverRole { prefix } => {
                 // If the prefix names an application or one of its environments, suggest its predefined role.
                 let example = match String::from_utf8_lossy(prefix).parse() {
                     Ok(scope) => format!(", such as {}", APPROVER.name_for(&scope)),
                     Err(_) => String::new(),
                 };
-                invalid(&format!(
+                invalid(cause!(
                     "a rule with approvals needs the role of the approvers{example}"
                 ))
             }
             RuleError::UnknownApproverRole => {
-                invalid("the role of the approvers does not exist; add it first")
+                invalid(cause!("the role of the approvers does not exist").hint("add it first"))
             }
             RuleError::UnknownKillSwitchRole => {
-                Status::invalid_argument("cfgstore: the role of the kill switch does not exist; add it first")
+                cause!("cfgstore: the role of the kill switch does not exist")
+                    .hint("add it first")
+                    .into_status(Code::InvalidArgument)
             }
         }
     }
-}
-
-fn invalid(text: &str) -> Status {
-    Status::invalid_argument(format!("cfgstore: {text}"))
 }
 
 pub fn kill_switch_role_deleted(role: &str) -> String {

@@ -173,9 +173,9 @@ fn plan_redaction(
         return Err(errors::empty_key());
     }
     if is_reserved(&key) {
-        return Err(Status::invalid_argument(
-            "cfgstore: the keys below /_cfgstore/ are cfgstore's own; name the key that had the value",
-        ));
+        return Err(cause!("cfgstore: the keys below /_cfgstore/ are cfgstore's own")
+            .hint("name the key that had the value")
+            .into_status(Code::InvalidArgument));
     }
 
     // Find the keys to redact. Usually that is just `key`, which an empty `range_end` selects. If secrets are included,

@@ -3,9 +3,11 @@
 //!
 //! A gradual release gives new values to a part of the requests, in steps. The *judge* decides whether it may go on.
 
+use cfgstore_client::{Message, cause};
 use cfgstore_common::printable;
 use cfgstore_releases::StepError;
-use tonic::Status;
+use cfgstore_server_base::errors::invalid;
+use tonic::{Code, Status};
 
 use super::fleet::UnexpectedReach;
 use super::plan::ReleasePlan;
@@ -25,7 +27,8 @@ impl From<PlanError> for Status {
         match error {
             PlanError::WaitTooLong => invalid("a step lasts at most 30 days"),
             PlanError::ZeroMinRequests => invalid(
-                "a step needs at least 1 request; to continue without traffic, advance the release manually",
+                cause!("a step needs at least 1 request")
+                    .hint("to continue without traffic, advance the release manually"),
             ),
             PlanError::SlowLimitOutOfRange => {
                 invalid("the limit for slow requests must be between 1 ms and 1 h")
@@ -33,16 +36,12 @@ impl From<PlanError> for Status {
             PlanError::MaxErrorsOutOfRange => {
                 invalid("the maximum error rate must be from 0.0001% to 100%; as a number, 5% is 0.05")
             }
-            PlanError::NoBaseline => {
-                invalid("comparing responses needs a baseline; add a step such as 10% or users:10%")
-            }
-            PlanError::Steps { error } => invalid(error),
+            PlanError::NoBaseline => invalid(
+                cause!("comparing responses needs a baseline").hint("add a step such as 10% or users:10%"),
+            ),
+            PlanError::Steps { error } => invalid(Message::ending_in(&error, &error.hint())),
         }
     }
-}
-
-fn invalid(text: impl std::fmt::Display) -> Status {
-    Status::invalid_argument(format!("cfgstore: {text}"))
 }
 
 /// Why a release cannot start, advance or pause.
@@ -60,13 +59,17 @@ pub enum ReleaseError {
 impl From<ReleaseError> for Status {
     fn from(error: ReleaseError) -> Status {
         match error {
-            ReleaseError::TooManyRunning { max } => Status::resource_exhausted(format!(
-                "cfgstore: at most {max} releases run at once; wait for one to end, or withdraw one"
-            )),
-            ReleaseError::RuleRequiresComparison => Status::invalid_argument(
-                "cfgstore: a rule requires a release of these keys to compare responses; start it with \
-                 --compare-responses, or with --expect-difference REASON if they are meant to differ",
-            ),
+            ReleaseError::TooManyRunning { max } => cause!("cfgstore: at most {max} releases run at once")
+                .hint("wait for one to end, or withdraw one")
+                .into_status(Code::ResourceExhausted),
+            ReleaseError::RuleRequiresComparison => cause!(
+                "cfgstore: a rule requires a release of these keys to compare responses"
+            )
+            .hint(
+                "start it with --compare-responses, or with --expect-difference REASON if they are meant to \
+                 differ",
+            )
+            .into_status(Code::InvalidArgument),
             ReleaseError::RuleRequiresPartialFirstStep => Status::invalid_argument(
                 "cfgstore: a rule requires a release of these keys, so its first step must be less than 100%",
             ),
@@ -77,18 +80,20 @@ impl From<ReleaseError> for Status {
             } => Status::failed_precondition(format!(
                 "cfgstore: release {id} is at step {current_step}, and has not reached step {step}"
             )),
-            ReleaseError::RestoredFromBackup => Status::failed_precondition(
-                "cfgstore: the store was restored from a backup, so this release is being withdrawn; propose it again",
-            ),
-            ReleaseError::PausedTooOften => Status::resource_exhausted(
-                "cfgstore: this release was paused too often; advance it, or withdraw it",
-            ),
-            ReleaseError::NotStarted { id } => Status::failed_precondition(format!(
-                "cfgstore: change set {id} has no release; start one first"
-            )),
-            ReleaseError::TooLarge => Status::resource_exhausted(
-                "cfgstore: this change set is too large for a release; publish it, or propose it in parts",
-            ),
+            ReleaseError::RestoredFromBackup => {
+                cause!("cfgstore: the store was restored from a backup, so this release is being withdrawn")
+                    .hint("propose it again")
+                    .into_status(Code::FailedPrecondition)
+            }
+            ReleaseError::PausedTooOften => cause!("cfgstore: this release was paused too often")
+                .hint("advance it, or withdraw it")
+                .into_status(Code::ResourceExhausted),
+            ReleaseError::NotStarted { id } => cause!("cfgstore: change set {id} has no release")
+                .hint("start one first")
+                .into_status(Code::FailedPrecondition),
+            ReleaseError::TooLarge => cause!("cfgstore: this change set is too large for a release")
+                .hint("publish it, or propose it in parts")
+                .into_status(Code::ResourceExhausted),
         }
     }
 }

@@ -5,7 +5,9 @@
 
 use std::fmt;
 
-use tonic::Status;
+use cfgstore_client::cause;
+use cfgstore_server_base::errors::invalid;
+use tonic::{Code, Status};
 
 use super::task::BlockedReason;
 use crate::features::change_sets::steps::comment_with_cause;
@@ -30,50 +32,64 @@ pub enum ScheduleError {
 impl From<ScheduleError> for Status {
     fn from(error: ScheduleError) -> Status {
         match error {
-            ScheduleError::CallerUnderAccessRule => Status::permission_denied(
-                "cfgstore: scheduling needs a user with all its roles, not a local access rule; log in as a user",
+            ScheduleError::CallerUnderAccessRule => {
+                cause!("cfgstore: scheduling needs a user with all its roles, not a local access rule")
+                    .hint("log in as a user")
+                    .into_status(Code::PermissionDenied)
+            }
+            ScheduleError::TooLargeToPublish => {
+                cause!("cfgstore: this change set is too large to be published")
+                    .hint("propose it in parts")
+                    .into_status(Code::ResourceExhausted)
+            }
+            ScheduleError::ScheduledTooOften { max } => {
+                cause!("cfgstore: a change set can be scheduled at most {max} times")
+                    .hint("publish it, or propose a new one")
+                    .into_status(Code::ResourceExhausted)
+            }
+            ScheduleError::TimeInPast { now_unix_ms } => invalid(
+                cause!(
+                    "that time has passed, because it is now {}",
+                    cfgstore_notify::rfc3339(now_unix_ms)
+                )
+                .hint("check its date and its time zone"),
             ),
-            ScheduleError::TooLargeToPublish => Status::resource_exhausted(
-                "cfgstore: this change set is too large to be published; propose it in parts",
-            ),
-            ScheduleError::ScheduledTooOften { max } => Status::resource_exhausted(format!(
-                "cfgstore: a change set can be scheduled at most {max} times; publish it, or propose a new one"
-            )),
-            ScheduleError::TimeInPast { now_unix_ms } => invalid(&format!(
-                "that time has passed, because it is now {}; check its date and its time zone",
-                cfgstore_notify::rfc3339(now_unix_ms)
-            )),
-            ScheduleError::TimeTooFarAhead { max_days } => invalid(&format!(
-                "the time is at most {max_days} days away; check its year"
-            )),
+            ScheduleError::TimeTooFarAhead { max_days } => {
+                invalid(cause!("the time is at most {max_days} days away").hint("check its year"))
+            }
             ScheduleError::GraceOutOfRange => invalid("the grace must be between 1 s and 24 h"),
-            ScheduleError::RuleRequiresRelease => Status::failed_precondition(
-                "cfgstore: a rule requires a release of these keys, and a release can neither end nor merge; schedule a release instead",
-            ),
-            ScheduleError::TooLargeForPeriod { max_bytes } => Status::resource_exhausted(format!(
-                "cfgstore: a change set that ends or merges has at most {max_bytes} bytes of old and new values; propose it in parts"
-            )),
-            ScheduleError::PeriodNeedsAuthorOrRoot => Status::permission_denied(
-                "cfgstore: only its author and root can give a change set an end, or let it merge; ask the author",
-            ),
-            ScheduleError::PeriodOfAmendment => Status::failed_precondition(
-                "cfgstore: an amendment starts when it is published; to change its end, discard it and amend again",
-            ),
+            ScheduleError::RuleRequiresRelease => cause!(
+                "cfgstore: a rule requires a release of these keys, and a release can neither end nor merge"
+            )
+            .hint("schedule a release instead")
+            .into_status(Code::FailedPrecondition),
+            ScheduleError::TooLargeForPeriod { max_bytes } => cause!(
+                "cfgstore: a change set that ends or merges has at most {max_bytes} bytes of old and new \
+                 values"
+            )
+            .hint("propose it in parts")
+            .into_status(Code::ResourceExhausted),
+            ScheduleError::PeriodNeedsAuthorOrRoot => {
+                cause!("cfgstore: only its author and root can give a change set an end, or let it merge")
+                    .hint("ask the author")
+                    .into_status(Code::PermissionDenied)
+            }
+            ScheduleError::PeriodOfAmendment => cause!("cfgstore: an amendment starts when it is published")
+                .hint("to change its end, discard it and amend again")
+                .into_status(Code::FailedPrecondition),
             ScheduleError::EndOutOfRange { max_days } => Status::invalid_argument(format!(
                 "cfgstore: the end must come after the start, and at most {max_days} days later"
             )),
-            ScheduleError::CancelEndNeedsRoot { id } => Status::permission_denied(format!(
-                "cfgstore: the keys of change set {id} need approval, so only root can cancel its end; propose the values again once it has ended"
-            )),
+            ScheduleError::CancelEndNeedsRoot { id } => {
+                cause!("cfgstore: the keys of change set {id} need approval, so only root can cancel its end")
+                    .hint("propose the values again once it has ended")
+                    .into_status(Code::PermissionDenied)
+            }
             ScheduleError::NoEndToCancel { id } => Status::failed_precondition(format!(
                 "cfgstore: change set {id} is not waiting for its end, so there is none to cancel"
             )),
         }
     }
-}
-
-fn invalid(problem: &str) -> Status {
-    Status::invalid_argument(format!("cfgstore: {problem}"))
 }
 
 pub fn start_delayed(reason: &str) -> String {

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cfgstore_client::cause;
+use cfgstore_client::{Message, cause};
 use cfgstore_common::namespace::CANARY_PREFIX;
 use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_schema::{MAX_VIOLATIONS, Pattern, Rule, Schema, Schemas, Steps};
+use cfgstore_server_base::errors::invalid;
 use cfgstore_server_base::workers::Cancellation;
 use cfgstore_server_base::{errors, violations};
 use cfgstore_store::{Access, Command, CommandError, KeyRange, Range, SchemaRule, SetSchema, State};
@@ -83,18 +84,20 @@ impl SchemaService {
             (true, true) => Vec::new(),
             (true, false) => {
                 return Err(invalid(
-                    "servers cannot check sealed values against a schema; give either a schema or \"sealed\"",
+                    cause!("servers cannot check sealed values against a schema")
+                        .hint("give either a schema or \"sealed\""),
                 ));
             }
             (false, true) => {
                 return Err(invalid(
-                    "the schema is empty; to allow every value, unbind the pattern",
+                    cause!("the schema is empty").hint("to allow every value, unbind the pattern"),
                 ));
             }
             (false, false) => {
                 let text = schema.schema.clone();
                 let compiled = self.0.short_work.run(move || Schema::compile(&text)).await?;
-                let compiled = compiled.map_err(|error| invalid(&error.to_string()))?;
+                let compiled =
+                    compiled.map_err(|error| invalid(Message::ending_in(&error, &error.hint())))?;
                 if compiled.has_ineffective_keyword() {
                     return Err(ineffective_keywords_error(compiled.warnings()));
                 }
@@ -250,11 +253,7 @@ fn ineffective_keywords_error(warnings: &[String]) -> Status {
 }
 
 fn pattern(text: &str) -> Result<Pattern, Status> {
-    Pattern::parse(text).map_err(|error| invalid(&error.to_string()))
-}
-
-fn invalid(text: &str) -> Status {
-    Status::invalid_argument(format!("cfgstore: {text}"))
+    Pattern::parse(text).map_err(|error| invalid(Message::ending_in(&error, error.hint())))
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cfgstore_client::cause;
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::master::{CHECKS_KEY, MasterKeys, lines};
 use cfgstore_host::host::applied_rights::VERSION_KEY;
@@ -50,7 +51,7 @@ const MANUAL_CLUSTER_TIMEOUT: Duration = Duration::from_secs(4);
 const MINORITY_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 pub fn contention_error() -> Status {
-    errors::contention("the encryption keys were changed at the same time; try again")
+    errors::contention(cause!("the encryption keys were changed at the same time").hint("try again"))
 }
 
 /// Writes store records about encryption keys, together with [`VERSION_KEY`], whose new revision tells all members that

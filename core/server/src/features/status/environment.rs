@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cfgstore_client::Message;
 use cfgstore_client::environment::Name;
 use cfgstore_common::{join_abbreviated, prefix_range_end};
 use cfgstore_host::grpc::unread::bounded;
@@ -21,9 +22,9 @@ use cfgstore_link_values::wording::{
 };
 use cfgstore_link_values::{Cause, EnvironmentTag, Fingerprint, ValuesId, new_laggard};
 use cfgstore_os::Machine;
+use cfgstore_server_base::errors;
 use cfgstore_store::{KeyRange, State};
 use futures_util::future::join_all;
-use tonic::Status;
 
 use super::probe;
 use super::processes::{Processes, REPORT_TIMEOUT, is_reporting};
@@ -46,10 +47,10 @@ pub(super) async fn environment_status(
 ) -> Reply<pb::EnvironmentStatus> {
     let call = request.call();
     let request = request.into_inner();
-    let name: Name = request
+    let name = request
         .environment
-        .parse()
-        .map_err(|error| Status::invalid_argument(format!("cfgstore: {error}")))?;
+        .parse::<Name>()
+        .map_err(|error| errors::invalid(Message::ending_in(&error, error.problem.hint())))?;
 
     // The folder's own key holds the environment's declaration, so the variables begin just after it.
     let first_key = name.key("\0").into_bytes();

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use cfgstore_client::names::{Keys, Plan, Stored};
 use cfgstore_client::paths::path;
 use cfgstore_client::seal::is_envelope;
-use cfgstore_client::{Error, ErrorKind};
+use cfgstore_client::{Error, ErrorKind, cause};
 use cfgstore_host::grpc::{Call, Reply, Request};
 use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1::{FencingLock, WriteNamesRequest, WriteNamesResponse};
@@ -95,8 +95,9 @@ impl Kv {
             is_current = true;
             attempts += 1;
         }
-        let message = "cfgstore: other clients kept changing these keys; try again";
-        Err(ErrorCode::Contention.attach(Status::aborted(message)))
+        Err(errors::contention(
+            cause!("other clients kept changing these keys").hint("try again"),
+        ))
     }
 
     fn check_fence(&self, caller: &Caller, locks: &[FencingLock]) -> Result<(), Status> {

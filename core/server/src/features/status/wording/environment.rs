@@ -3,11 +3,12 @@
 //!
 //! The sentences about single processes are in [`cfgstore_link_values::wording`].
 
+use cfgstore_client::cause;
 use cfgstore_client::environment::Name;
 use cfgstore_join::pb::UsageFinding;
 use cfgstore_link_values::wording::{unknown_finding, warning_finding};
 use cfgstore_os::Machine;
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// Why it is not known whether a host has the stored values.
 pub enum UnknownReason<'a> {
@@ -79,9 +80,9 @@ pub fn unknown_environment_error(name: &Name, is_restored: bool) -> Status {
     } else {
         String::new()
     };
-    Status::not_found(format!(
-        "cfgstore: the environment {name} does not exist; see `cfgctl env list`{after_restore}"
-    ))
+    cause!("cfgstore: the environment {name} does not exist")
+        .hint(format!("see `cfgctl env list`{after_restore}"))
+        .into_status(Code::NotFound)
 }
 
 /// Warns that some `secrets` have changed since the last `cfgctl env export --outage-copy`.
