@@ -37,7 +37,7 @@ def test_no_request_fails_in_a_working_cluster_or_after_the_loss_of_all_members(
     join(a, web1, "host")
     for site in sites:
         site.host.run(f"cfgctl env link shop/prod {site.root}")
-    a.run("cfgctl env recovery-key recovery.key; cfgctl user add anna --no-password; cfgctl put /shop/limit 1")
+    a.run("cfgctl env recovery-key recovery.key; cfgctl user add anna --no-password; cfgctl put /shop/prod/limit 1")
     a.run('cp "$(cfgctl backup create)" backup.tar.gz')
 
     with sites[0].traffic() as on_a, sites[1].traffic() as on_b, sites[2].traffic() as on_web1:
@@ -45,17 +45,17 @@ def test_no_request_fails_in_a_working_cluster_or_after_the_loss_of_all_members(
         machines.run(change, on="a", typed=f"{PASSWORDS['shop2']}\n")
         eventually(lambda: on_a[-1] == on_b[-1] == on_web1[-1] == report("shop2"))
         database.query("DROP USER shop1")
-        a.run("cfgctl user delete anna; cfgctl put /shop/limit 2")
+        a.run("cfgctl user delete anna; cfgctl put /shop/prod/limit 2")
 
         a.run("cfgctl backup restore backup.tar.gz --yes --variables=current")
         for host in a, b, web1:
-            eventually(lambda host=host: host.run("cfgctl get /shop/limit || true").strip() == "1")
+            eventually(lambda host=host: host.run("cfgctl get /shop/prod/limit || true").strip() == "1")
         eventually(lambda: "Failures tolerated now: 1" in a.run("cfgctl cluster status || true"))
         assert "anna" not in has_users(b)
 
     with sites[2].traffic() as reports:
-        a.run("cfgctl put /shop/limit 3")
-        eventually(lambda: web1.run("cfgctl get /shop/limit || true").strip() == "3")
+        a.run("cfgctl put /shop/prod/limit 3")
+        eventually(lambda: web1.run("cfgctl get /shop/prod/limit || true").strip() == "3")
         for name in "backup.tar.gz", "recovery.key":
             shutil.copy(a.path(f"/root/{name}"), d.path("/root"))
         for member in a, b, c:
@@ -65,7 +65,7 @@ def test_no_request_fails_in_a_working_cluster_or_after_the_loss_of_all_members(
         web1.run("ip neighbour flush all")
 
         d.run("cfgctl backup restore backup.tar.gz --recovery-key recovery.key")
-        eventually(lambda: web1.run("cfgctl get /shop/limit || true").strip() == "1")
+        eventually(lambda: web1.run("cfgctl get /shop/prod/limit || true").strip() == "1")
         eventually(lambda: "DB_PASSWORD" in d.run("cfgctl env status shop/prod || true"))
         sites[2].check(report("shop2"))
     assert reports == [report("shop2")] * len(reports)
