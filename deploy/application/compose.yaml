@@ -46,7 +46,7 @@ services:
 
   store:
     image: cfgstore
-    # Without its volume, this member takes no writes until it is restored.
+    # Without its volume, this member serves no data until it is restored.
     command: [cfgstored, --require-membership, --auto-compaction-retention=24h]
     volumes: ["store:/var/lib/cfgstore", "backups:/var/backups/cfgstore"]
     restart: unless-stopped

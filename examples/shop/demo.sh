@@ -94,7 +94,8 @@ move_the_dotenv_file() {
     "$build/cfgctl" env delete shop/staging --yes >/dev/null 2>&1 || true
     show "$build/cfgctl" env setup shop/prod "$run/shop" --app-env prod --yes
     show "$build/cfgctl" env recovery-key "$run/recovery.key"
-    show "$build/cfgctl" backup create
+    # The demo keeps nothing worth saving. For a real site, copy the backup to another machine before you confirm that.
+    show "$build/cfgctl" backup confirm-copy "$("$build/cfgctl" backup create)"
     show "$build/cfgctl" env clean "$run/shop" --yes
     expect password '19 characters'
     show "$build/cfgctl" env set shop/prod DB_HOST=db2.shop.internal DB_PASSWORD <<<a-much-longer-demo-password
@@ -141,6 +142,7 @@ start() {
     mkdir -p "$run"/{bin,php.d,nginx-tmp,shop}
     ln -sf "$php" "$run/bin/php"                                # cfgctl examines this one, which may not be the default
     rm -f "$CFGSTORE_LINKS"{,.sites} "$run/recovery.key"
+    rm -rf "$CFGSTORE_DATA_DIR-backups"                         # beside them, a new store would wait for a restore
     cp -r "$shop/public" "$run/shop"
     cp "$shop/.env.example" "$run/shop/.env"
     port=$(python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])')

@@ -60,8 +60,8 @@ def follow_guide(hosts: Hosts) -> None:
 
 
 def join_with_own_keys(hosts: Hosts) -> None:
-    """`b` has lost its data directory, and so starts a store of its own."""
-    hosts.run("systemctl start cfgstored; cfgctl --timeout 60 put /blog/title 1", on="b")
+    """`b` has lost its data directory, and gets a store of its own."""
+    hosts.run("systemctl start cfgstored; cfgctl --timeout 60 start-fresh; cfgctl --timeout 60 put /blog/title 1", on="b")
     (token,) = TOKEN.findall(hosts.run("cfgctl token create member", on="a"))
     (step,) = steps("docs/troubleshooting/cluster.md#the-host-has-keys-of-its-own")
     hosts.run(step.commands, on="b", typed=token)

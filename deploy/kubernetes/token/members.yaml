@@ -90,7 +90,7 @@ spec:
           env:
             # The root of a volume belongs to root and may contain lost+found.
             - {name: CFGSTORE_DATA_DIR, value: /var/lib/cfgstore/data}
-            # A pod with an empty volume is not ready, and takes no writes, until it has created or joined a cluster.
+            # A pod with an empty volume is not ready, and serves no data, until it has created or joined a cluster.
             - {name: ETCD_REQUIRE_MEMBERSHIP, value: "true"}
             # The probes use this port, because they have no certificate.
             - {name: ETCD_LISTEN_METRICS_URLS, value: "http://0.0.0.0:2381"}

@@ -7,6 +7,7 @@ from features.environments import extensions
 from features.environments.frameworks import copy_libraries
 from features.environments.keys import PROD
 from features.environments.unix_users import SHOP, Users
+from operations.join.joining import confirm_backup
 
 PASSWORD = "correct-horse-4711"
 # The files by which each is recognised, and its last dotenv file.
@@ -56,9 +57,12 @@ class Move:
         assert done.returncode and not self.links.exists() and PASSWORD not in done.stderr, done.stdout
         return done.stderr
 
-    def clean(self):
+    def allow_cleaning(self):
         self.host.ctl("env", "recovery-key", self.world.dir / f"{next(self.world.numbers)}.key")
-        self.host.ctl("backup", "create")
+        confirm_backup(self.host)
+
+    def clean(self):
+        self.allow_cleaning()
         return self.host.ctl("env", "clean", self.dir, "--yes")
 
     def sh(self, line):

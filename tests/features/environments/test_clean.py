@@ -7,7 +7,8 @@ from features.environments.keys import PROD, refusal
 from features.environments.moving import PASSWORD, SKELETONS, Move
 from features.environments.status import DAEMON, start
 from features.environments.unix_users import SHOP
-from harness import kill_group
+from harness import eventually, kill_group
+from operations.join.joining import add_host, add_member, confirm_backup, create
 
 pytestmark = pytest.mark.root
 KEPT = """# The shop
@@ -60,6 +61,65 @@ def test_it_refuses_while_the_files_are_needed(move):
     kill_group(daemon)
     ini.with_suffix(".off").rename(ini)
     move.clean()
+    assert PASSWORD not in (move.dir / ".env").read_text()
+
+
+def copy_findings(host):
+    """Returns the level of each finding of doctor about copies elsewhere."""
+    findings = json.loads(host.try_ctl("doctor", "--json").stdout)["findings"]
+    return [finding["level"] for finding in findings if "confirm-copy" in (finding.get("remedy") or "")]
+
+
+def test_it_refuses_until_a_backup_with_the_present_secrets_is_confirmed(move):
+    move.write({".env": f"DB_PASSWORD={PASSWORD}\n"}).plan("--no-check")
+    host, command = move.host, ("env", "clean", move.dir, "--yes")
+    first = host.ctl("backup", "create").strip()
+    assert copy_findings(host) == ["problem"]
+    host.ctl("backup", "confirm-copy", first)
+    assert "recovery key" in refusal(host, *command)
+    host.ctl("env", "recovery-key", move.world.dir / "recovery.key")
+
+    host.ctl("env", "set", PROD, "DB_PASSWORD=rotated")
+    host.ctl("backup", "create")
+    assert "no backup of this store" in refusal(host, "backup", "confirm-copy", first.replace("manual", "other"))
+    host.ctl("backup", "confirm-copy", first)
+    assert "backup confirm-copy" in refusal(host, *command) and copy_findings(host) == ["warning"]
+    assert PASSWORD in (move.dir / ".env").read_text()
+
+    confirm_backup(host)
+    assert copy_findings(host.restart()) == []
+    # Later versions must keep reading this record.
+    record = json.loads((host.dir / "copied-backup").read_text())
+    assert record == {"version": 1, "store": first.split("-")[-2], "revision": record["revision"]}
+    host.ctl(*command)
+    assert PASSWORD not in (move.dir / ".env").read_text()
+
+
+def test_a_backup_command_counts_once_it_has_succeeded(move):
+    move.write({".env": f"DB_PASSWORD={PASSWORD}\n"}).plan("--no-check")
+    host, command, remote = move.host, ("env", "clean", move.dir, "--yes"), move.world.dir / "remote"
+    host.ctl("env", "recovery-key", move.world.dir / "recovery.key")
+    host.ctl("backup", "create")
+    host.flags.append(f"--on-backup=cp -t {remote}")
+    assert "another machine" in refusal(host.restart(), *command)
+
+    remote.mkdir()
+    host.restart().ctl(*command)
+    assert list(remote.iterdir()) and copy_findings(host) == []
+
+
+def test_an_application_host_asks_its_cluster_and_a_second_member_is_a_copy(move):
+    member, command = create(move.world.store()), ("env", "clean", move.dir, "--yes")
+    move.write({".env": f"DB_PASSWORD={PASSWORD}\n"})
+    member.ctl("env", "import", PROD, move.dir / ".env")
+    add_host(member, move.host, "--env", PROD)
+    move.plan("--no-check")
+    assert "recovery key" in refusal(move.host, *command)
+    member.ctl("env", "recovery-key", move.world.dir / "recovery.key")
+    assert "backup confirm-copy" in refusal(move.host, *command)
+
+    add_member(member, move.world.store())
+    eventually(lambda: move.host.ctl(*command))
     assert PASSWORD not in (move.dir / ".env").read_text()
 
 

@@ -9,7 +9,7 @@ from features.environments.frameworks import FETCH, LARAVEL, SYMFONY
 from features.environments.machines import Database, Machines, Site
 from features.environments.test_journey import DOTENV, KEY, PASSWORDS, report
 from guides.hosts import HOSTS, Host
-from guides.pages import blocks
+from guides.pages import blocks, inline
 from guides.second_host import TOKEN
 from harness import eventually
 
@@ -17,6 +17,7 @@ pytestmark = [pytest.mark.isolated, pytest.mark.fetches(*FETCH)]
 
 SITES = {"shop": (LARAVEL, "anna", "shop1"), "blog": (SYMFONY, "bert", "shop2")}
 POOL = "[{0}]\nuser = {0}\nlisten = /run/php/{0}.sock\npm = static\npm.max_children = 2\n"
+NO_COPY = "is known to be on another machine"
 RESTART = r"`(php \S+ (?:queue:restart|messenger:stop-workers))`"
 
 
@@ -49,11 +50,11 @@ def follow(host, printed):
 
 def steps_of_readme(site):
     block = next(text for _, _, text in blocks("README.md") if " env setup " in text).replace("shop", site.name)
-    return re.sub(r" *#.*", "", block).replace("|\n", "|").replace("sudo ", "").splitlines()
+    return re.sub(r" *#.*", "", block).replace("&&\n", "&&").replace("sudo ", "").splitlines()
 
 
 def move(site):
-    setup, save_key, _, clean = steps_of_readme(site)
+    setup, save_key, save_backup, clean = steps_of_readme(site)
     printed = site.host.run(f"{setup} --yes")
     assert "settings are the same" in printed and "Next:" in printed, printed
     assert re.search(rf"(?m)^users +{site.user} .*cron.*\n +Add any", printed), printed
@@ -63,7 +64,8 @@ def move(site):
     assert "began before the link" in refusal and "/etc/cron.d/dump reads" in refusal
     site.run(re.search(RESTART, printed)[1])
     eventually(lambda: "restarted" in site.logs(), "the worker's restart")
-    site.host.run(f"{save_key}; rm recovery.key; {clean} --yes")
+    without_ssh = re.sub(r"ssh other-host '(.*)'", r"\1", save_backup)
+    site.host.run(f"{save_key}; rm recovery.key; {without_ssh}; rm backup.tar.gz; {clean} --yes")
 
 
 def leave(site):
@@ -109,7 +111,7 @@ def test_two_sites_move_in_and_out_under_traffic(world):
         with second.traffic():
             printed = web1.run(f"cfgctl join {token}; cfgctl env setup shop/prod {second.top} --yes")
             assert "nothing, because shop/prod has" in printed and "settings are the same" in printed
-            assert "backup verify" in web1.run(f"cfgctl env clean {second.top} --yes")
+            assert "Cleaned" in web1.run(f"cfgctl env clean {second.top} --yes")
             second.check(second.expected)
             a.run("cfgctl env status shop/prod --wait")
             leave(second)
@@ -127,13 +129,22 @@ class TestLostDisk:
         first, elsewhere = deploy(install(machines, "a"), "shop"), Host(machines, "web1")
         setup, save_key, save_backup, clean = steps_of_readme(first)
         first.host.run(f"{setup} --yes")
-        advice = "only from a backup of the store"
-        assert advice in first.host.run(save_key) and advice in first.host.run("cfgctl doctor")
+        assert "recovery key is not saved" in first.host.run(f"{clean} --yes || true")
+        first.host.run(save_key)
         recovery_key = first.host.run("cat recovery.key; rm recovery.key")
+
+        # Each way to stop short of the copy ends in a refusal, also if ssh fails.
+        for skipped_copy in "true", "cfgctl backup create", save_backup.replace("ssh other-host", "false"):
+            assert "backup confirm-copy" in first.host.run(f"{skipped_copy} || true; {clean} --yes || true")
+        assert KEY in first.dotenv.read_text() and NO_COPY in first.host.run("cfgctl doctor || true")
+
         # The test's machines cannot log in to each other.
-        sender, receiver = re.fullmatch(r"(.*)\| *ssh other-host (.*)", save_backup).groups()
-        machines.run(f"ssh root@a {shlex.quote(sender)} | ssh root@web1 {receiver}")
-        assert advice in first.host.run(f"{clean} --yes")
+        create, send, receive, confirm = re.fullmatch(r"(.*)&&(.*)\| *ssh other-host (.*)&&(.*)", save_backup).groups()
+        first.host.run(f'{create}; echo "$backup" >/root/path')
+        send, confirm = (shlex.quote(f"backup=$(cat /root/path); {command}") for command in (send, confirm))
+        machines.run(f"ssh root@a {send} | ssh root@web1 {receive} && ssh root@a {confirm}")
+        assert NO_COPY not in first.host.run("cfgctl doctor || true")
+        first.host.run(f"{clean} --yes")
         cleaned = first.dotenv.read_text()
         assert KEY not in cleaned
         first.host.run("systemctl stop php8.2-fpm; systemctl stop cfgstored")
@@ -144,5 +155,5 @@ class TestLostDisk:
         second.console("config:clear")
         second.host.path("/root/recovery.key").write_text(recovery_key)
         shutil.copy(elsewhere.path("/root/backup.tar.gz"), second.host.path("/root"))
-        second.host.run(f"cfgctl backup restore backup.tar.gz --recovery-key recovery.key --yes; {setup} --yes")
+        second.host.run(f"{inline('README.md', 'sudo cfgctl backup restore').removeprefix('sudo ')}; {setup} --yes")
         second.check(second.expected)

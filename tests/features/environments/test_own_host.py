@@ -55,8 +55,7 @@ class OwnHost(Move):
             Path("/usr/local/bin", f"{name}.json").write_text(json.dumps(containers))
 
     def try_clean(self):
-        self.host.ctl("env", "recovery-key", self.world.dir / f"{next(self.world.numbers)}.key")
-        self.host.ctl("backup", "create")
+        self.allow_cleaning()
         return self.host.try_ctl("env", "clean", self.dir, "--yes")
 
     def warnings_of_plan(self):

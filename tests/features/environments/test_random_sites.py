@@ -13,6 +13,7 @@ from features.environments.keys import PROD
 from features.environments.moving import SKELETONS
 from features.environments.unix_users import BLOG, DEPLOY, SHOP
 from features.environments.untrusted import OWN_DOTENV, PAGE, SECRET_OF_BLOG, SECRET_OF_ROOT, Neighbours, let_read
+from operations.join.joining import confirm_backup
 
 pytestmark = pytest.mark.root
 FIRST_SEED = int(os.environ.get("SEED", "0"))
@@ -125,7 +126,6 @@ def test_no_command_runs_a_sites_program_as_root_or_moves_a_secret_to_another_si
             ("env", "explain", sites.dir),
             ("env", "explain", "--", site.application / "artisan", "migrate"),
             ("env", "links"),
-            ("backup", "create"),
             ("env", "clean", sites.dir, "--yes"),
             ("env", "unlink", sites.dir, "--force"),
         ]
@@ -135,6 +135,8 @@ def test_no_command_runs_a_sites_program_as_root_or_moves_a_secret_to_another_si
             if number in (0, 3):
                 site.change()
             print("seed", seed, *command)
+            if command[:2] == ("env", "clean"):
+                confirm_backup(sites.host)
             if command[:2] == ("env", "setup"):
                 said = sites.on_host_with_pools(f"cfgctl --timeout=60 {shlex.join(map(str, command))} || true")
             else:

@@ -81,10 +81,6 @@ class Neighbours(Move):
         self.host.ctl("env", "import", "blog/prod", self.blog / ".env")
         self.host.ctl("env", "link", "blog/prod", directory or self.blog, "--unix-user", BLOG)
 
-    def allow_cleaning(self):
-        self.host.ctl("env", "recovery-key", self.world.dir / f"{next(self.world.numbers)}.key")
-        self.host.ctl("backup", "create")
-
     def password_of(self, script, user="root"):
         """Returns what a script prints for a user, or PHP's error."""
         command = self.users.php_command(user, script)

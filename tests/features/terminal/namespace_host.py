@@ -25,7 +25,7 @@ cp "$1/python/cfgstore.abi3.so" layers/host/python
 chmod -R go=u-w layers/host
 mount --bind layers/host /srv
 for dir in /dev/shm /tmp; do mount -t tmpfs -o mode=1777 tmpfs "$dir"; done
-for dir in /var/lib /run; do mount -t tmpfs -o mode=755 tmpfs "$dir"; done
+for dir in /var/lib /var/backups /run; do mount -t tmpfs -o mode=755 tmpfs "$dir"; done
 rm -rf /etc/cfgstore /etc/systemd/logind.conf* /etc/php/*/*/conf.d/*
 mkdir -p /etc/cfgstore /etc/systemd
 for dir in /etc/php/*/*/conf.d; do echo extension=/srv/cfgstore.so >"$dir/cfgstore.ini"; done

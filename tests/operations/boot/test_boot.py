@@ -267,8 +267,8 @@ def test_a_member_whose_address_is_late_listens_only_there(guest):
 def test_after_a_purge_the_package_and_doctor_say_how_to_start_the_service(guest):
     configure(guest, "ETCD_ON_BACKUP=true")
     removal, purge = guest.run("apt-get purge -y cfgstore").split("Purging configuration files for cfgstore ")
-    for printed in removal, purge:
-        assert "master key" in printed and "/var/www/shop" in printed
+    assert "/var/www/shop" in removal and "the data was kept" in purge
+    guest.run("test -e /var/lib/cfgstore/identity; " + re.search("rm -rf .*", purge)[0])
     guest.run("test ! -e /var/lib/cfgstore; rm -rf /etc/cfgstore/links /var/backups/cfgstore")
     command = re.search(r"and run: (systemctl [\w -]+)", guest.run(INSTALL))[1]
     # The second command starts a server of root's, which ignores the settings.
@@ -300,7 +300,7 @@ def traffic(guest):
 
 
 def test_an_upgrade_from_the_last_release_takes_no_site_down(guest):
-    guest.run("""apt-get purge -y cfgstore php8.2-cfgstore; rm -rf /etc/cfgstore /var/backups/cfgstore
+    guest.run("""apt-get purge -y cfgstore php8.2-cfgstore; rm -rf /etc/cfgstore /var/{lib,backups}/cfgstore*
         apt-get install -y /mnt/old/{cfgstore_,php}*.deb""")
     guest.run(TWO_SITES)
     with traffic(guest):

@@ -186,3 +186,8 @@ def test_each_container_of_a_standalone_store_takes_backups_or_names_the_remedy(
     assert second.exec("cfgctl", "backup", "create").strip() in first.exec("cfgctl", "backup", "list")
     of_root = start(world, *IDLE, volume=options["volume"], env={TIMEOUT: "3"})
     assert of_root.wait() != 0 and "chown 33" in of_root.log()
+
+    without_volume = start(world, *IDLE, user=WWW_DATA, **options | {"volume": folder(world)}).until("serves no data")
+    assert "started\n" not in without_volume.log()
+    without_volume.exec("cfgctl", "backup", "restore", "--yes")
+    assert without_volume.until("started\n").exec("cfgctl", "get", "a").strip() == "1"

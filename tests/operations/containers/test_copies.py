@@ -29,6 +29,7 @@ def password(container, **options):
 def wipe(member):
     member.stop()
     shutil.rmtree(member.dir)
+    shutil.rmtree(f"{member.dir}-backups", ignore_errors=True)
     return member.start()
 
 

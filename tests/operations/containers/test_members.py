@@ -79,7 +79,7 @@ def test_another_data_directory_is_checked_and_named(engine):
         assert "warning" not in instance.run(*instance.image.health)
 
 
-def test_hints_fit_a_container_and_an_emptied_member_warns(engine):
+def test_hints_fit_a_container_and_an_emptied_member_refuses(engine):
     member = server(engine, "a")
     said = member.ctl("cluster", "create", "--address=a")
     said += member.ctl("env", "import", "shop/prod", "-", stdin="DB_PASSWORD=swordfish")
@@ -92,10 +92,10 @@ def test_hints_fit_a_container_and_an_emptied_member_warns(engine):
 
     backup = member.ctl("backup", "create").strip()
     member.stop().mounts[DATA] = folder(engine.world, *Server.volume)
-    member.start().container.until("DATA MAY BE LOST")
-    assert "started empty" in member.ctl("env", "import", "shop/prod", "-", stdin="A=1")
+    member.start().container.until("serves no data")
+    assert "serves no data" in member.ctl("env", "import", "shop/prod", "-", stdin="A=1", check=False)
     member.ctl("backup", "restore", backup, "--yes", "--address=a")
-    assert "started empty" not in member.ctl("put", "a", "1")
+    member.ctl("put", "a", "1")
 
 
 @pytest.mark.parametrize("swaps", [None, "at once", "with a moved leader"])

@@ -41,6 +41,11 @@ def master_key(member):
     return f"--recovery-key={copy}"
 
 
+def confirm_backup(member):
+    """Takes a backup, and says that it has left the machine."""
+    member.ctl("backup", "confirm-copy", member.ctl("backup", "create").strip())
+
+
 def voters(member):
     members = json.loads(member.ctl("member", "list", "--json"))["members"]
     return sorted(found["name"] for found in members if not found["is_learner"])

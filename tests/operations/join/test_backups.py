@@ -232,27 +232,6 @@ def test_a_restore_asks_first_and_never_repeats_a_revision(world: World) -> None
     assert not backups(a)
 
 
-def test_the_backups_of_lost_data_are_reported_and_kept(world: World) -> None:
-    a = world.store("--backup-interval=1s", "--backup-keep=1")
-    a.ctl("put", "/shop/n", "1")
-    eventually(lambda: newest_has(a, "/shop/n"))
-    a.remove()
-    saved = backups(a)[-1]
-    assert [path.stat().st_mode & 0o777 for path in (saved, saved.parent)] == [0o600, 0o700]
-    shutil.rmtree(a.dir)
-    a.start().ctl("put", "/new", "1")
-    eventually(lambda: newest_has(a, "/new"))
-    first = backups(a)[-1]
-    eventually(lambda: not first.exists())
-    assert all("DATA MAY BE LOST" in text for text in (warnings(a), a.log(), a.try_ctl("doctor").stdout))
-    assert "cfgctl cluster remove" in warnings(a)
-    assert str(saved) in a.ctl("backup", "list")
-    assert str(saved) in a.try_ctl("backup", "restore", "--yes").stderr
-    a.ctl("backup", "restore", saved, "--yes")
-    reads(a, "1")
-    assert not warnings(a)
-
-
 def test_failures_are_reported_until_they_are_repaired(world: World) -> None:
     directory, remote = world.dir / "chosen", world.dir / "remote"
     directory.touch()

@@ -15,7 +15,7 @@ from foreign.monitoring.servers import FETCH
 from harness import ROOT, eventually, run
 
 from operations.join.displays import Displays, ask, troubles
-from operations.join.joining import add_host, add_member, create, placement, shifted_clock, token, voters
+from operations.join.joining import add_host, add_member, confirm_backup, create, placement, shifted_clock, token, voters
 
 pytestmark = [pytest.mark.long, pytest.mark.isolated, pytest.mark.fetches(FETCH)]
 pytestmark.append(pytest.mark.fetches(ROOT / "scripts/build-console.sh", "--with-tools"))
@@ -172,6 +172,7 @@ def link_without_keys(world, a):
     a.ctl("env", "create", "shop/prod")
     a.ctl("env", "set", "shop/prod", "DB_PASSWORD=x")
     a.ctl("env", "recovery-key", world.dir / "recovery.key")
+    confirm_backup(a)
     (links := world.dir / "links").write_text("/srv/shop = shop/prod\n")
     add_host(a, world.host("web", variables={"CFGSTORE_LINKS": str(links)}).start())
     follow((yield ["warning secrets: shop/prod is linked without the keys of its secrets on web"]), a)

@@ -5,7 +5,7 @@ import shutil
 import pytest
 from harness import eventually, free_port, run
 
-from operations.join.joining import add_host, create
+from operations.join.joining import add_host, create, placement
 
 FLAG = "--require-membership"
 STATUS = "cluster", "status"
@@ -20,7 +20,7 @@ def test_a_server_is_ready_and_writable_only_as_a_member(world):
     assert [a.request("GET", path).status for path in ("/livez", "/readyz", "/health")] == [200, 503, 503]
     (world.dir / ".env").write_text("DB_PASSWORD=hunter2-hunter2\n")
     secrets = "env", "import", "shop/prod", world.dir / ".env"
-    for command in ("put", "/a", "1"), ("lock", "/a", "--", "true"), ("role", "add", "a"), secrets, STATUS:
+    for command in ("get", "/a"), ("put", "/a", "1"), ("lock", "/a", "--", "true"), ("role", "add", "a"), secrets, STATUS:
         refused = a.try_ctl(*command)
         assert refused.returncode and "belongs to no cluster" in refused.stdout + refused.stderr, command
     create(a).ctl(*secrets)
@@ -64,10 +64,10 @@ def test_a_store_without_its_data_names_the_restore_beside_its_backups(world, fl
     store.stop()
     shutil.rmtree(store.dir)
     store.start()
-    eventually((store.dir / "started-empty").exists)
 
     console = "console", "enable", f"https://127.0.0.1:{free_port()}"
-    for command in STATUS, ("env", "get", "shop/prod", "A"), ("token", "create", "host"), console:
+    founding = "cluster", "create", *placement(store)
+    for command in STATUS, ("env", "get", "shop/prod", "A"), ("token", "create", "host"), console, founding:
         assert "backup restore" in said(*command) and "cluster create" not in said(*command), command
     store.ctl("backup", "restore", "--yes")
     eventually(lambda: said("get", "/a") == "1\n")

@@ -22,7 +22,7 @@ use cfgstore_backup::{
 use cfgstore_common::IgnorePoison;
 use cfgstore_join::{HOST_USER_PREFIX, now};
 use cfgstore_os::data_dir::LOST_BACKUP_HOOK;
-use cfgstore_server::{Context, is_store_unwritten};
+use cfgstore_server::{Context, NoData, is_store_unwritten};
 use cfgstore_server_base::metrics::{Collector, Samples, catalog};
 use cfgstore_server_base::supervisor::BackupState;
 use tokio::sync::watch;
@@ -474,8 +474,11 @@ impl Collector for Backups {
             let age = now().saturating_sub(state.newest.unwrap_or(0));
             samples.add(&catalog::BACKUP_AGE, &[], age);
         }
-        if state.is_enabled || !state.problems.is_empty() {
-            samples.add(&catalog::BACKUP_PROBLEMS, &[], state.problems.len());
+        let no_data = self.files.ctx.no_data;
+        let awaits_restore = no_data.is_some_and(|reason| reason != NoData::AwaitsCluster);
+        let problems = state.problems.len() + usize::from(awaits_restore);
+        if state.is_enabled || problems > 0 {
+            samples.add(&catalog::BACKUP_PROBLEMS, &[], problems);
         }
     }
 }

@@ -40,6 +40,8 @@ function Instructions({ environment }: { environment: Environment }) {
       <Card title="Then remove the moved lines from your file">
         <p>First save the recovery key on the store’s server, and move it to your password manager. It restores the secrets of all environments from a backup.</p>
         <Command label="Copy the recovery command" text="sudo cfgctl env recovery-key recovery.key" />
+        <p>Then copy a backup to another machine, and confirm that.</p>
+        <Command label="Copy the backup command" text={`backup=$(sudo cfgctl backup create) && sudo cat "$backup" | ssh other-host 'umask 077; cat >backup.tar.gz' && sudo cfgctl backup confirm-copy "$backup"`} />
         <p>Once the application works with the link, run this on its server.</p>
         <Command label="Copy the clean command" text={quoted.data && `sudo cfgctl env clean ${quoted.data}`} />
       </Card>
