@@ -48,7 +48,7 @@ def zookeeper_answers(port):
 
 def test_no_way_leads_to_its_data_until_a_restore(world):
     zookeeper, ran = free_port(), world.dir / "ran"
-    listeners = "--listen-client-urls=http://127.0.0.1:0", f"--listen-zookeeper-urls=tcp://127.0.0.1:{zookeeper}"
+    listeners = "--listen-client-urls=http://127.0.0.1:0", f"--listen-zookeeper-urls=http://127.0.0.1:{zookeeper}"
     store = with_backup(world.store(*listeners, *DNS, *CONSUL))
     agent = world.host("agent", f"--endpoints={store.url}").start()
     eventually(lambda: agent.php(READ) == "1")
@@ -109,9 +109,9 @@ def test_a_partly_emptied_directory_keeps_the_copies_of_its_sites(world, is_clus
     (script := world.dir / "shop/index.php").parent.mkdir()
     script.write_text("<?php echo getenv('DB_PASSWORD');")
     store = world.host("store", variables={"CFGSTORE_LINKS": str(links)}).start()
+    store.ctl("env", "import", "shop/prod", "-", stdin="DB_PASSWORD=swordfish\n")
     if is_cluster:
         create(store)
-    store.ctl("env", "import", "shop/prod", "-", stdin="DB_PASSWORD=swordfish\n")
     eventually(lambda: [file for file in store.dir.glob("saved/**/*") if file.is_file()])
     with_backup(store).stop()
     store.remove()
