@@ -105,6 +105,13 @@ pub struct StoreOverview {
     pub is_cut_off: bool,
 }
 
+/// The request of the call `backup/confirm-copy` on the server's unix socket.
+#[derive(Serialize, Deserialize)]
+pub struct ConfirmCopyRequest {
+    /// The path of the backup. Only its last part counts.
+    pub file: String,
+}
+
 /// Returns the name of a [`Backup`].
 pub fn file_name(time_ms: i64, store: &str, kind: &str) -> String {
     let time = DateTime::from_timestamp_millis(time_ms).unwrap_or_default();

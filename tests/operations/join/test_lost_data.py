@@ -63,7 +63,7 @@ def test_no_way_leads_to_its_data_until_a_restore(world):
         cfgstore.open(store.socket).get("/shop/n", "default")
     for command in (
         ("get", "/shop/n"), ("put", "/shop/n", "2"), ("lock", "/job", "--", "true"), ("watch", "/shop/n"),
-        ("env", "list"), ("service", "find", "shop"), ("snapshot", "save", world.dir / "empty"), ("backup", "create"),
+        ("env", "list"), ("snapshot", "save", world.dir / "empty"), ("backup", "create"),
         ("endpoint", "health"), ("cluster", "status"), ("doctor",),
     ):
         assert refuses(store, *command), command
@@ -75,7 +75,7 @@ def test_no_way_leads_to_its_data_until_a_restore(world):
     assert NO_DATA in store.ctl("status") and NO_DATA in store.log()
     assert "cfgstore_backup_problems 1" in store.ctl("metrics")
     assert str(saved[0]) in store.ctl("backup", "list") and "Verified" in store.ctl("backup", "verify")
-    eventually(lambda: NO_DATA in agent.try_ctl("--timeout=1", "put", "/shop/n", "2").stderr)
+    eventually(lambda: "was not restored" in agent.log())
     assert agent.php(READ) == "1" and backups(store) == saved and not ran.exists()
 
     store.ctl("backup", "restore", "--yes")

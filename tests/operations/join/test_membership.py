@@ -58,14 +58,14 @@ def test_a_store_without_its_data_names_the_restore_beside_its_backups(world, fl
         done = store.try_ctl(*command)
         return done.stdout + done.stderr
 
-    assert "cluster create" in said(*STATUS) and "backup restore" not in said(*STATUS)
+    assert "cluster create" in said(*STATUS) and "earlier one" not in said(*STATUS)
     create(store).ctl("put", "/a", "1")
     store.ctl("backup", "create")
     store.stop()
     shutil.rmtree(store.dir)
     store.start()
 
-    console = "console", "enable", f"https://127.0.0.1:{free_port()}"
+    console = "console", "enable", f"http://localhost:{free_port()}"
     founding = "cluster", "create", *placement(store)
     for command in STATUS, ("env", "get", "shop/prod", "A"), ("token", "create", "host"), console, founding:
         assert "backup restore" in said(*command) and "cluster create" not in said(*command), command

@@ -51,16 +51,13 @@ pub const GROUPS: &[(&str, &str)] = &[
         "exec entrypoint lock locks service notify",
     ),
     ("Login and permissions", "login context auth user invite role"),
-    (
-        "Set up a cluster",
-        "cluster join leave start-fresh token tls member",
-    ),
+    ("Set up a cluster", "cluster join leave start-fresh token member"),
     ("Back up and migrate", "backup snapshot mirror migrate zookeeper"),
     (
         "Monitor and diagnose",
         "status doctor hosts metrics endpoint alarm",
     ),
-    ("Maintenance", "stop lease compaction defrag move-leader"),
+    ("Maintenance", "stop tls lease compaction defrag move-leader"),
     ("Help", "help completion"),
 ];
 

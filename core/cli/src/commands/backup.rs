@@ -11,7 +11,7 @@ mod wording;
 use std::fs::File;
 use std::process::ExitCode;
 
-use cfgstore_backup::{Backup, StoreOverview, default_dir, list_backups};
+use cfgstore_backup::{Backup, ConfirmCopyRequest, StoreOverview, default_dir, list_backups};
 use cfgstore_client::{Address, Client, cause, container};
 use serde_json::json;
 
@@ -46,8 +46,9 @@ pub async fn run(
         BackupCommand::ConfirmCopy { file } => {
             clients::require_store(connection)?;
             let server = LocalServer::connect(connection).await?;
-            let file = file.to_string_lossy();
-            let _: serde_json::Value = server.call("backup/confirm-copy", &file).await?;
+            let file = file.to_string_lossy().into_owned();
+            let request = ConfirmCopyRequest { file: file.clone() };
+            let _: serde_json::Value = server.call("backup/confirm-copy", &request).await?;
             out.print(
                 format!("Noted that {file} is on another machine."),
                 json!({ "file": file }),

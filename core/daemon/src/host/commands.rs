@@ -5,7 +5,6 @@
 //!
 //! A host is a *single host* with a store of its own, a member of a cluster, or an agent without a store.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use cfgstore_client::Result;
@@ -83,8 +82,11 @@ async fn handle_call(
         }
         "backup/confirm-copy" => {
             let backups = backups.ok_or(CommandError::NoStore)?;
-            let file: PathBuf = parse_request(call)?;
-            backups.confirm_copy(&file).await.map_err(request_error)?;
+            let request: cfgstore_backup::ConfirmCopyRequest = parse_request(call)?;
+            backups
+                .confirm_copy(request.file.as_ref())
+                .await
+                .map_err(request_error)?;
             return Ok(json!({}));
         }
         "start-fresh" => *commit = lost_store::prepare_fresh_start(host, running)?,

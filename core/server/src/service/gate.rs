@@ -142,7 +142,7 @@ impl Backend for Gate {
             if let Some(no_data) = ctx.no_data
                 && !rpc.without_data
             {
-                return Err(no_data.refusal(peer.local.is_some()));
+                return Err(no_data.refusal(peer.is_unix && peer.local.is_some()));
             }
             if !rpc.on_learners && ctx.is_passive_learner() {
                 return Err(errors::not_for_learners());
