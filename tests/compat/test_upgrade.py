@@ -253,9 +253,10 @@ def test_old_and_new_programs_share_their_locks(world, old_build):
 
 @pytest.mark.long
 def test_a_restore_is_refused_while_a_member_of_the_last_release_runs(world, old_build):
-    a = create(world.store())
-    old = add_member(a, world.host("old", build=old_build).start())
-    backup = a.ctl("backup", "create").strip()
+    a, old = (world.host(name, build=old_build).start() for name in ("a", "old"))
+    add_member(create(a), old)
+    a.build = world.build
+    backup = a.restart().ctl("backup", "create").strip()
     said = a.try_ctl("backup", "restore", backup, "--yes").stderr
     assert f"do not answer: {old.name}" in said and "stop the other members" in said
     eventually(lambda: a.ctl("put", "/n", "1") and old.ctl("put", "/n", "2"))

@@ -35,7 +35,7 @@ def test_withdrawals_outlast_two_restores_and_a_host_that_has_joined_stays(world
     a, anna = declare(create(world.store())), Machine(world)
     gone = add_host(a, world.store())
     anna.ctl("login", user_token(a, "anna"), "--name=shop")
-    revoked, used = token(a, "host", "--reusable", "--ttl=1d"), token(a, "host", "--env", PROD)
+    revoked, used = token(a, "host", "--reusable", "--ttl=1d"), token(a, "host", "--prefix=/shop/", "--env", PROD)
     a.ctl("put", "/shop/n", "1")
     file = backup(a)
 

@@ -78,7 +78,9 @@ fn add_joined_machines(sides: Sides<'_>, writes: &mut Writes<'_>, kept: &mut Kep
         }
         if is_new(record.key()) {
             writes.copy(sides.present, record.key());
-            if identity.stage == "joined" {
+            // Each restore gives the members new keys, so a new record need not be a new machine.
+            let user = identity.machine_user().unwrap_or_default();
+            if identity.stage == "joined" && sides.base.auth().user(&user).is_none() {
                 kept.add(KeptChange::JoinedMachines, identity.name);
             }
         }
