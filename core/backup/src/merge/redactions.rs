@@ -76,7 +76,7 @@ pub(super) fn keep_hidden(
     }
 
     // A value may also have been encrypted without a redaction: by a keyring, or by an earlier release.
-    for now in records_below(present, b"/") {
+    for now in records_below(present, b"") {
         let key = now.key();
         if !is_envelope(now.value()) || now.value() == value_of(sides.base, key).unwrap_or_default() {
             continue;

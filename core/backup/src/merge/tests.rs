@@ -173,8 +173,9 @@ fn check(
     masters: &MasterKeys,
     facts: &str,
 ) {
+    let base = base.state();
     let later = Later {
-        base: Some(&base.state()),
+        base: Some(&base),
         present: &present.state(),
         keeps_variables,
         is_cluster: false,
