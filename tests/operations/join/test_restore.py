@@ -1,4 +1,4 @@
-"""What outlasts a restore, and how a working cluster follows one. core/backup/src/merge/tests.rs has each kind of change."""
+"""What outlasts a restore, and how a working cluster follows one. The crate `backup` tests each kind of change."""
 
 import json
 import shutil
