@@ -35,7 +35,7 @@ def add_host(member, host, *options):
 
 
 def master_key(member):
-    """Returns the option with a copy of a member's master key. The store does not learn of it, so it seals no backup."""
+    """Returns the option with a copy of a member's master key, of which the store does not learn."""
     copy = member.dir.with_name(f"{member.dir.name}.key")
     copy.write_text("".join(file.read_text() for file in member.dir.glob("master-keys/*.key")))
     return f"--recovery-key={copy}"

@@ -3,7 +3,16 @@
 import pytest
 from harness import eventually
 
-from operations.join.joining import add_member, create, master_key, placement, shifted_clock, three_members, token, voters
+from operations.join.joining import (
+    add_member,
+    create,
+    master_key,
+    placement,
+    shifted_clock,
+    three_members,
+    token,
+    voters,
+)
 
 
 def status(member):
