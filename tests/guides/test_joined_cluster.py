@@ -61,7 +61,8 @@ def follow_guide(hosts: Hosts) -> None:
 
 def join_with_own_keys(hosts: Hosts) -> None:
     """`b` has lost its data directory, and gets a store of its own."""
-    hosts.run("systemctl start cfgstored; cfgctl --timeout 60 start-fresh; cfgctl --timeout 60 put /blog/title 1", on="b")
+    hosts.run("systemctl start cfgstored; cfgctl --timeout 60 start-fresh", on="b")
+    hosts.run("cfgctl --timeout 60 put /blog/title 1", on="b")
     (token,) = TOKEN.findall(hosts.run("cfgctl token create member", on="a"))
     (step,) = steps("docs/troubleshooting/cluster.md#the-host-has-keys-of-its-own")
     hosts.run(step.commands, on="b", typed=token)

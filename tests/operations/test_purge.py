@@ -14,7 +14,8 @@ def test_a_purge_keeps_the_data_while_a_link_or_an_unsaved_key_needs_it(world):
     data, links = root / "var/lib/cfgstore", root / "etc/cfgstore/links"
     links.parent.mkdir(parents=True)
     for name in "cfgstore.postrm", "links.sh":
-        (root / name).write_text(re.sub(r"(?<=[ =\"])/(var|etc|run|usr)/", rf"{root}/\1/", (SCRIPTS / name).read_text()))
+        script = (SCRIPTS / name).read_text()
+        (root / name).write_text(re.sub(r"(?<=[ =\"])/(var|etc|run|usr)/", rf"{root}/\1/", script))
 
     def purge():
         """Purges a copy of the store's keys, and returns the command for what was kept, if anything."""

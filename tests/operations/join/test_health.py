@@ -15,7 +15,16 @@ from foreign.monitoring.servers import FETCH
 from harness import ROOT, eventually, run
 
 from operations.join.displays import Displays, ask, troubles
-from operations.join.joining import add_host, add_member, confirm_backup, create, placement, shifted_clock, token, voters
+from operations.join.joining import (
+    add_host,
+    add_member,
+    confirm_backup,
+    create,
+    placement,
+    shifted_clock,
+    token,
+    voters,
+)
 
 pytestmark = [pytest.mark.long, pytest.mark.isolated, pytest.mark.fetches(FETCH)]
 pytestmark.append(pytest.mark.fetches(ROOT / "scripts/build-console.sh", "--with-tools"))

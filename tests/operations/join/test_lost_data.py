@@ -13,7 +13,7 @@ from harness import CONSUL, DNS, eventually, free_port, run
 from operations.join.joining import add_host, add_member, create, token
 
 NO_DATA = "serves no data"
-READ = "try { echo (new Cfgstore\\Client())->get('/shop/n', 'default'); } catch (Exception $e) { echo $e->getMessage(); }"
+READ = "try { echo cfgstore_get('/shop/n', 'default'); } catch (Exception $e) { echo $e->getMessage(); }"
 STORE_FILES = "wal", "snapshot", "checkpoint", "progress", "deadlines"
 
 
@@ -52,7 +52,8 @@ def test_no_way_leads_to_its_data_until_a_restore(world):
     store = with_backup(world.store(*listeners, *DNS, *CONSUL))
     agent = world.host("agent", f"--endpoints={store.url}").start()
     eventually(lambda: agent.php(READ) == "1")
-    store.flags += ["--backup-interval=1s", "--backup-keep=1", f"--on-change=/shop/=touch {ran}", "--on-change-at-start"]
+    store.flags += ["--backup-interval=1s", "--backup-keep=1"]
+    store.flags += [f"--on-change=/shop/=touch {ran}", "--on-change-at-start"]
     saved = backups(store)
     assert [path.stat().st_mode & 0o777 for path in (saved[0], saved[0].parent)] == [0o600, 0o700]
     lose_data(store)

@@ -20,7 +20,8 @@ def test_a_server_is_ready_and_writable_only_as_a_member(world):
     assert [a.request("GET", path).status for path in ("/livez", "/readyz", "/health")] == [200, 503, 503]
     (world.dir / ".env").write_text("DB_PASSWORD=hunter2-hunter2\n")
     secrets = "env", "import", "shop/prod", world.dir / ".env"
-    for command in ("get", "/a"), ("put", "/a", "1"), ("lock", "/a", "--", "true"), ("role", "add", "a"), secrets, STATUS:
+    calls = ("get", "/a"), ("put", "/a", "1"), ("lock", "/a", "--", "true"), ("role", "add", "a")
+    for command in *calls, secrets, STATUS:
         refused = a.try_ctl(*command)
         assert refused.returncode and "belongs to no cluster" in refused.stdout + refused.stderr, command
     create(a).ctl(*secrets)
