@@ -30,8 +30,11 @@ def until_followed(store, host):
 
 
 def lose_and_restore(member, backup):
-    """Deletes all that a cluster's only member has, and restores a backup there with the newest recovery key."""
-    key = member.dir.with_name(f"{member.name}.key")
+    """Deletes all that a cluster's only member has, and restores a backup there.
+
+    The recovery key is beside the data directory. If it is missing, the member must run.
+    """
+    key = member.dir.with_name(f"{member.dir.name}.key")
     if not key.exists():
         member.ctl("env", "recovery-key", key)
     member.stop()

@@ -43,7 +43,7 @@ def holders(asker):
 
 def until_held(asker, text=""):
     """Waits for such a finding with this text, and returns it."""
-    return eventually(lambda: next((it for it in holders(asker) if text in it), None), f"a hold of {text}", pause=0.2)
+    return eventually(lambda: next((it for it in holders(asker) if text in it), ""), f"a hold of {text}", pause=0.2)
 
 
 def until_warned(asker, *causes):

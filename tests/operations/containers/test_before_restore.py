@@ -56,6 +56,7 @@ def test_a_container_on_the_exported_copy_keeps_its_values(world, history):
         member.ctl("backup", "restore", backup, "--yes")
     member.ctl("env", "set", "shop/prod", "DB_PASSWORD=rotated")
     env = with_copy(world, member)
+    member.ctl("env", "recovery-key", f"{member.dir}.key")
     member.stop()
     container = start(world, *IDLE, env=env, volume=volume).until("starting with the exported copy")
     assert password(container) == "rotated"
