@@ -54,7 +54,9 @@ def test_a_cluster_seals_its_ca_and_then_everything(world: World) -> None:
 
     b.ctl("env", "recovery-key", key)
     assert "sealed" not in complaints(a)
-    eventually(lambda: list(parts(max(remote.iterdir()))) == list(parts(backups(b)[-1])) == SEALED)
+    for member in a, b:
+        eventually(lambda member=member: list(parts(backups(member)[-1])) == SEALED)
+    eventually((remote / backups(a)[-1].name).exists)
     sealed = backup(a)
     for text in b"PRIVATE KEY", b"CERTIFICATE", b"segredo", b"DB_SENHA", b"127.0.0.1", b'"cp"', b"age1":
         assert text not in gzip.decompress(sealed.read_bytes())
@@ -76,6 +78,7 @@ def test_a_cluster_seals_its_ca_and_then_everything(world: World) -> None:
 
 def test_another_machine_needs_the_key_and_notices_every_change(world: World) -> None:
     a, other, key = declare(world.store()), world.store(), world.dir / "key"
+    a.ctl("put", "/other/n", "1")
     unsealed = backup(a)
     shutil.copy(next(a.dir.glob("master-keys/*.key")), key)
     assert "seals its backups from now on" in a.try_ctl("backup", "verify", "--recovery-key", key).stderr
@@ -87,7 +90,7 @@ def test_another_machine_needs_the_key_and_notices_every_change(world: World) ->
     readers = [
         ("snapshot", "status", sealed),
         ("snapshot", "restore", sealed, "--data-dir", world.dir / "new"),
-        ("migrate", "--from", sealed, "--prefix=/shop/fee/", "--skip-variables"),
+        ("migrate", "--from", sealed, "--prefix=/other/"),
         ("backup", "restore", sealed, "--prefix=/shop/", "--yes"),
     ]
     restore = "backup", "restore", "--yes"
@@ -120,7 +123,7 @@ def test_another_machine_needs_the_key_and_notices_every_change(world: World) ->
     fresh = world.store()
     for command in readers:
         run(fresh.build / "cfgctl", "--timeout=60", *command, with_key, env=fresh.env())
-    assert reveal(fresh) == PASSWORD
+    assert reveal(fresh) == PASSWORD and fresh.ctl("get", "/other/n") == "1\n"
     run("sh", "-c", 'cat "$0" | "$1" backup verify /dev/stdin "$2"', sealed, a.build / "cfgctl", with_key, env=a.env())
 
 
