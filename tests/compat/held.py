@@ -15,7 +15,7 @@ FILES = ["store"]
 def create(workspace, root):
     """Leaves FILES in `root`, and returns their content."""
     server = workspace.start(root / "store")
-    server.ctl("env", "import", ENV, "-", stdin="DB_PASSWORD=first\nOLD=1\n")
+    server.ctl("env", "import", ENV, "-", stdin="DB_PASSWORD=first\nOLD=1\nSPARE=1\n")
     server.ctl("env", "link", ENV, root, "--force")
     backup = shutil.copy(server.ctl("backup", "create").strip(), workspace.directory / "held.tar.gz")
     server.ctl("env", "set", ENV, "DB_PASSWORD=second", "ADDED=1")
@@ -26,8 +26,8 @@ def create(workspace, root):
     run("rm", "-rf", *lost, cwd=switch_off(server).dir)
     server.start()
     server.ctl("backup", "restore", backup, "--yes")
-    eventually(lambda: server.try_ctl("env", "unset", ENV, "ADDED").returncode == 0, "the report of the hold")
-    eventually(lambda: "ADDED" not in (server.dir / FILE).read_text(), "the release")
+    server.ctl("env", "unset", ENV, "SPARE")
+    eventually(lambda: "SPARE" not in (server.dir / FILE).read_text(), "the deletion")
     server.ctl("user", "add", "host:web", "--no-password")
     server.ctl("env", "revoke", ENV, "--host=web")
     original = content(server)
