@@ -4,7 +4,7 @@ import base64
 import json
 import shutil
 
-from harness import run
+from harness import eventually, run
 
 PROD, STAGING, PASSWORD = "shop/prod", "shop/staging", "correct-horse-4711"
 # libsodium tries every key in every file that its user can read.
@@ -58,6 +58,17 @@ def opens(host, master_file, environment=PROD):
 
 def master_keys(host):
     return {file.read_text().split()[-1] for file in host.dir.glob("master-keys/*.key")}
+
+
+def lose_master_key(members):
+    """Takes a new cluster's master key from all its members, so that its first environment must create another."""
+    for member in members:
+        member.stop()
+        shutil.rmtree(member.dir / "master-keys")
+    for member in members:
+        member.start(wait=False)
+    eventually(lambda: all(member.try_ctl("put", "/up", "1").returncode == 0 for member in members))
+    return members
 
 
 def switch_off(host):

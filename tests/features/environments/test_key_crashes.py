@@ -8,7 +8,7 @@ from harness import eventually
 from operations.join.joining import add_host, add_member, create, three_members, voters
 
 from features.environments.disk import Disk
-from features.environments.keys import PROD, decrypt, envelope, master_keys, opens
+from features.environments.keys import PROD, decrypt, envelope, lose_master_key, master_keys, opens
 
 # Key files use the first two calls, and the log the third. A key's second fsync follows its rename.
 CALLS = "fsync", "/^rename", "fdatasync"
@@ -51,10 +51,10 @@ def at_each_step(attempt, usual_step=None):
                 return
 
 
-@pytest.mark.parametrize("call, usual_step", [("/^rename", 1), ("fdatasync", 7)])
+@pytest.mark.parametrize("call, usual_step", [("/^rename", 1), ("fdatasync", 6)])
 def test_the_leader_is_lost_for_good(call, usual_step):
     def attempt(world, step):
-        leader, *others = sorted(three_members(world), key=lambda it: not it.leads())
+        leader, *others = sorted(lose_master_key(three_members(world)), key=lambda it: not it.leads())
         acknowledged, has_died = write_until_crash(world, leader, leader, call, step)
         leader.kill()
         if not acknowledged:
@@ -132,7 +132,7 @@ class TestPowerCut:
         def attempt(world, step):
             disks = [Disk(world, name) for name in ("leader", "second", "web")]
             leader, second, web = hosts = [it.host for it in disks]
-            add_member(create(leader), second)
+            lose_master_key([create(leader), add_member(leader, second)])
             add_host(leader, web)
             acknowledged, has_died = write_until_crash(world, leader, hosts[victim], call, step, web)
             for host in hosts:

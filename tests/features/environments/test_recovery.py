@@ -9,18 +9,23 @@ from concurrent.futures import ThreadPoolExecutor
 from harness import BUILD, eventually, run
 from operations.join.joining import add_host, add_member, create, master_key, three_members, voters
 
-from features.environments.keys import PASSWORD, PROD, STAGING, declare, decrypt, envelope, master_keys, refusal, reveal
+from features.environments.keys import (
+    PASSWORD,
+    PROD,
+    STAGING,
+    declare,
+    decrypt,
+    envelope,
+    lose_master_key,
+    master_keys,
+    refusal,
+    reveal,
+)
 
 
 def status(host):
     report = json.loads(host.ctl("status", "--json"))
     return json.dumps(report | {"history": None, "old_revisions": None})
-
-
-def forget_master_keys(member):
-    member.stop()
-    shutil.rmtree(member.dir / "master-keys")
-    return member.start()
 
 
 def test_a_single_host_grows_and_is_replaced(world):
@@ -35,14 +40,7 @@ def test_a_single_host_grows_and_is_replaced(world):
 
 
 def test_two_members_create_the_key_at_once_while_the_third_cannot_save_it(world):
-    a, b, c = members = three_members(world)
-    # While no environment depends on it, a master key that every member has lost is replaced.
-    for member in members:
-        member.stop()
-        shutil.rmtree(member.dir / "master-keys")
-    for member in members:
-        member.start(wait=False)
-    eventually(lambda: all(member.try_ctl("put", "/up", "1").returncode == 0 for member in members))
+    a, b, c = lose_master_key(three_members(world))
     (c.dir / "master-keys").touch()
     with ThreadPoolExecutor() as pool:
         list(pool.map(declare, (a, b), (PROD, STAGING)))
@@ -106,7 +104,7 @@ def test_a_team_goes_on_without_its_recovery_key(world):
     old.kill()
     # The machine has the CA, so that the host follows it, but not the master key.
     new.ctl("backup", "restore", backup, master_key(old))
-    forget_master_keys(new)
+    lose_master_key([new])
     second = add_member(new, world.store())
     assert f"{PROD} (DB_PASSWORD)" in new.ctl("env", "rotate", PROD, "--recovery-key-lost")
     new.ctl("env", "set", PROD, "DB_PASSWORD=again")
