@@ -277,7 +277,7 @@ mod tests {
             (b"user = a\n\0", "line 2: a zero byte"),
             (&[b'#'; MAX_FILE_BYTES as usize + 1], "larger than"),
         ] {
-            let reason = parse(bytes).unwrap_err();
+            let reason = parse(bytes).unwrap_err().to_string();
             assert!(
                 reason.contains(expected) && !reason.contains("hunter2"),
                 "{reason}"

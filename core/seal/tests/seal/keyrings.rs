@@ -162,7 +162,7 @@ fn keyrings_are_bounded() {
         )
     };
     let mut full = Keyring::parse(json(MAX_KEYS - 1, MAX_PATTERNS).as_bytes(), "here").unwrap();
-    assert!(full.add("more").unwrap_err().contains("64 keys"));
+    assert!(full.add("more").unwrap_err().to_string().contains("64 keys"));
     assert!(problem(&json(MAX_KEYS, 0)).contains("more than 64 keys"));
     assert!(problem(&json(0, MAX_PATTERNS + 1)).contains("more than 1000 patterns"));
     assert!(problem(&" ".repeat(MAX_KEYRING_BYTES + 1)).contains("more than 1048576 bytes"));
@@ -176,7 +176,7 @@ fn keyrings_are_bounded() {
     ] {
         assert!(keyring().add(&bad).is_err(), "{bad}");
     }
-    assert!(keyring().add("one").unwrap_err().contains("already"));
+    assert!(keyring().add("one").unwrap_err().to_string().contains("already"));
 }
 
 #[test]
