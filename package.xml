@@ -34,9 +34,23 @@
    <file name="bindings/python/src/lib.rs" role="src"/>
    <file name="core/backup/Cargo.toml" role="src"/>
    <file name="core/backup/src/archive.rs" role="src"/>
+   <file name="core/backup/src/error.rs" role="src"/>
+   <file name="core/backup/src/file.rs" role="src"/>
+   <file name="core/backup/src/fingerprint.rs" role="src"/>
    <file name="core/backup/src/first_member.rs" role="src"/>
+   <file name="core/backup/src/join_records.rs" role="src"/>
    <file name="core/backup/src/lib.rs" role="src"/>
+   <file name="core/backup/src/merge/mod.rs" role="src"/>
+   <file name="core/backup/src/merge/permissions.rs" role="src"/>
+   <file name="core/backup/src/merge/records.rs" role="src"/>
+   <file name="core/backup/src/merge/redactions.rs" role="src"/>
+   <file name="core/backup/src/merge/users.rs" role="src"/>
+   <file name="core/backup/src/merge/variables.rs" role="src"/>
+   <file name="core/backup/src/present.rs" role="src"/>
    <file name="core/backup/src/restore.rs" role="src"/>
+   <file name="core/backup/src/sealed/mod.rs" role="src"/>
+   <file name="core/backup/src/sealed/scratch.rs" role="src"/>
+   <file name="core/backup/src/sealed/wrapper.rs" role="src"/>
    <file name="core/backup/src/wording.rs" role="src"/>
    <file name="core/cli/Cargo.toml" role="src"/>
    <file name="core/cli/src/arguments.rs" role="src"/>
@@ -84,6 +98,7 @@
    <file name="core/cli/src/commands/backup/prefix.rs" role="src"/>
    <file name="core/cli/src/commands/backup/variables.rs" role="src"/>
    <file name="core/cli/src/commands/backup/verify.rs" role="src"/>
+   <file name="core/cli/src/commands/backup/whole.rs" role="src"/>
    <file name="core/cli/src/commands/backup/wording.rs" role="src"/>
    <file name="core/cli/src/commands/browse.rs" role="src"/>
    <file name="core/cli/src/commands/browse/list.rs" role="src"/>
@@ -105,6 +120,7 @@
    <file name="core/cli/src/commands/console/wording.rs" role="src"/>
    <file name="core/cli/src/commands/doctor.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/cluster.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/copies.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/environment.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/files.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/flags.rs" role="src"/>
@@ -174,6 +190,7 @@
    <file name="core/cli/src/commands/env/export.rs" role="src"/>
    <file name="core/cli/src/commands/env/export/before_restore.rs" role="src"/>
    <file name="core/cli/src/commands/env/export/outage_copy.rs" role="src"/>
+   <file name="core/cli/src/commands/env/held.rs" role="src"/>
    <file name="core/cli/src/commands/env/import.rs" role="src"/>
    <file name="core/cli/src/commands/env/import/documents.rs" role="src"/>
    <file name="core/cli/src/commands/env/keys.rs" role="src"/>
@@ -256,6 +273,7 @@
    <file name="core/cli/src/commands/services/text.rs" role="src"/>
    <file name="core/cli/src/commands/services/wording.rs" role="src"/>
    <file name="core/cli/src/commands/snapshot.rs" role="src"/>
+   <file name="core/cli/src/commands/start_fresh.rs" role="src"/>
    <file name="core/cli/src/commands/status.rs" role="src"/>
    <file name="core/cli/src/commands/stop.rs" role="src"/>
    <file name="core/cli/src/commands/stop/wording.rs" role="src"/>
@@ -345,6 +363,7 @@
    <file name="core/cli/src/steps/recoverable.rs" role="src"/>
    <file name="core/cli/src/steps/recoverable/wording.rs" role="src"/>
    <file name="core/cli/src/steps/restart.rs" role="src"/>
+   <file name="core/cli/src/steps/restore.rs" role="src"/>
    <file name="core/cli/src/steps/sealed.rs" role="src"/>
    <file name="core/cli/src/steps/siblings.rs" role="src"/>
    <file name="core/cli/src/steps/tokens.rs" role="src"/>
@@ -467,7 +486,6 @@
    <file name="core/client/src/lock/value.rs" role="src"/>
    <file name="core/client/src/lock_holder.rs" role="src"/>
    <file name="core/client/src/message.rs" role="src"/>
-   <file name="core/client/src/message/guess.rs" role="src"/>
    <file name="core/client/src/recipes/barrier.rs" role="src"/>
    <file name="core/client/src/recipes/hold.rs" role="src"/>
    <file name="core/client/src/recipes/holders.rs" role="src"/>
@@ -549,6 +567,7 @@
    <file name="core/common/src/person.rs" role="src"/>
    <file name="core/common/src/poison.rs" role="src"/>
    <file name="core/common/src/printable.rs" role="src"/>
+   <file name="core/common/src/reason.rs" role="src"/>
    <file name="core/common/src/redacted.rs" role="src"/>
    <file name="core/common/src/spelling.rs" role="src"/>
    <file name="core/common/src/stat.rs" role="src"/>
@@ -923,6 +942,7 @@
    <file name="core/consul/src/stream.rs" role="src"/>
    <file name="core/daemon/Cargo.toml" role="src"/>
    <file name="core/daemon/src/allocator.rs" role="src"/>
+   <file name="core/daemon/src/backups/copied.rs" role="src"/>
    <file name="core/daemon/src/backups/files.rs" role="src"/>
    <file name="core/daemon/src/backups/mod.rs" role="src"/>
    <file name="core/daemon/src/backups/wording.rs" role="src"/>
@@ -954,10 +974,13 @@
    <file name="core/daemon/src/host/automatic.rs" role="src"/>
    <file name="core/daemon/src/host/commands.rs" role="src"/>
    <file name="core/daemon/src/host/console.rs" role="src"/>
+   <file name="core/daemon/src/host/follow_restore.rs" role="src"/>
    <file name="core/daemon/src/host/join.rs" role="src"/>
    <file name="core/daemon/src/host/known_clusters.rs" role="src"/>
    <file name="core/daemon/src/host/leave.rs" role="src"/>
+   <file name="core/daemon/src/host/lost_store.rs" role="src"/>
    <file name="core/daemon/src/host/mod.rs" role="src"/>
+   <file name="core/daemon/src/host/restore.rs" role="src"/>
    <file name="core/daemon/src/host/running.rs" role="src"/>
    <file name="core/daemon/src/host/settings.rs" role="src"/>
    <file name="core/daemon/src/host/superseded.rs" role="src"/>
@@ -1163,6 +1186,10 @@
    <file name="core/host/src/grpc/unread.rs" role="src"/>
    <file name="core/host/src/host/applied_rights.rs" role="src"/>
    <file name="core/host/src/host/decryption.rs" role="src"/>
+   <file name="core/host/src/host/displaced/files.rs" role="src"/>
+   <file name="core/host/src/host/displaced/mod.rs" role="src"/>
+   <file name="core/host/src/host/displaced/overlay.rs" role="src"/>
+   <file name="core/host/src/host/displaced/restore.rs" role="src"/>
    <file name="core/host/src/host/guard.rs" role="src"/>
    <file name="core/host/src/host/handover.rs" role="src"/>
    <file name="core/host/src/host/hold.rs" role="src"/>
@@ -1187,7 +1214,6 @@
    <file name="core/host/src/host/rule.rs" role="src"/>
    <file name="core/host/src/host/rules.rs" role="src"/>
    <file name="core/host/src/host/saved/disk.rs" role="src"/>
-   <file name="core/host/src/host/saved/displaced.rs" role="src"/>
    <file name="core/host/src/host/saved/mod.rs" role="src"/>
    <file name="core/host/src/host/shared.rs" role="src"/>
    <file name="core/host/src/host/site_users.rs" role="src"/>
@@ -1590,6 +1616,7 @@
    <file name="core/replica/src/open/recover.rs" role="src"/>
    <file name="core/replica/src/open/replay.rs" role="src"/>
    <file name="core/replica/src/open/restart.rs" role="src"/>
+   <file name="core/replica/src/open/stored.rs" role="src"/>
    <file name="core/replica/src/peer/accept.rs" role="src"/>
    <file name="core/replica/src/peer/convert.rs" role="src"/>
    <file name="core/replica/src/peer/exchange.rs" role="src"/>
@@ -1779,6 +1806,7 @@
    <file name="core/server/src/config/peers.rs" role="src"/>
    <file name="core/server/src/context.rs" role="src"/>
    <file name="core/server/src/context/propose.rs" role="src"/>
+   <file name="core/server/src/context/restore_notice.rs" role="src"/>
    <file name="core/server/src/context/split.rs" role="src"/>
    <file name="core/server/src/context/term.rs" role="src"/>
    <file name="core/server/src/context/tree_writes.rs" role="src"/>
@@ -1810,6 +1838,7 @@
    <file name="core/server/src/features/change_sets/view.rs" role="src"/>
    <file name="core/server/src/features/change_sets/wording.rs" role="src"/>
    <file name="core/server/src/features/descriptions.rs" role="src"/>
+   <file name="core/server/src/features/environments/after_restore.rs" role="src"/>
    <file name="core/server/src/features/environments/declaration.rs" role="src"/>
    <file name="core/server/src/features/environments/examine.rs" role="src"/>
    <file name="core/server/src/features/environments/exported.rs" role="src"/>
@@ -1817,6 +1846,7 @@
    <file name="core/server/src/features/environments/mod.rs" role="src"/>
    <file name="core/server/src/features/environments/other_keys.rs" role="src"/>
    <file name="core/server/src/features/environments/plan.rs" role="src"/>
+   <file name="core/server/src/features/environments/recovery.rs" role="src"/>
    <file name="core/server/src/features/environments/reveal.rs" role="src"/>
    <file name="core/server/src/features/environments/wording.rs" role="src"/>
    <file name="core/server/src/features/fields.rs" role="src"/>
@@ -1881,12 +1911,14 @@
    <file name="core/server/src/features/schedules/task.rs" role="src"/>
    <file name="core/server/src/features/schedules/wording.rs" role="src"/>
    <file name="core/server/src/features/schemas/mod.rs" role="src"/>
+   <file name="core/server/src/features/secrets/backups.rs" role="src"/>
    <file name="core/server/src/features/secrets/grants.rs" role="src"/>
    <file name="core/server/src/features/secrets/keys.rs" role="src"/>
    <file name="core/server/src/features/secrets/master.rs" role="src"/>
    <file name="core/server/src/features/secrets/mod.rs" role="src"/>
    <file name="core/server/src/features/secrets/readers.rs" role="src"/>
    <file name="core/server/src/features/secrets/rotation.rs" role="src"/>
+   <file name="core/server/src/features/secrets/saved_marks.rs" role="src"/>
    <file name="core/server/src/features/secrets/wording.rs" role="src"/>
    <file name="core/server/src/features/sign_on.rs" role="src"/>
    <file name="core/server/src/features/sign_on/names.rs" role="src"/>
@@ -1913,6 +1945,7 @@
    <file name="core/server/src/mirror/mod.rs" role="src"/>
    <file name="core/server/src/mirror/shortcut.rs" role="src"/>
    <file name="core/server/src/mirror/source.rs" role="src"/>
+   <file name="core/server/src/no_data.rs" role="src"/>
    <file name="core/server/src/secrets/grants.rs" role="src"/>
    <file name="core/server/src/secrets/mod.rs" role="src"/>
    <file name="core/server/src/secrets/pending.rs" role="src"/>
@@ -2096,6 +2129,7 @@
    <file name="core/store/benches/scale.rs" role="src"/>
    <file name="core/store/benches/store.rs" role="src"/>
    <file name="core/store/src/alarm.rs" role="src"/>
+   <file name="core/store/src/amend.rs" role="src"/>
    <file name="core/store/src/auth/access.rs" role="src"/>
    <file name="core/store/src/auth/anonymous.rs" role="src"/>
    <file name="core/store/src/auth/authorize.rs" role="src"/>
@@ -2166,6 +2200,7 @@
    <file name="core/store/src/record/mod.rs" role="src"/>
    <file name="core/store/src/record/packed.rs" role="src"/>
    <file name="core/store/src/redact.rs" role="src"/>
+   <file name="core/store/src/released.rs" role="src"/>
    <file name="core/store/src/relocate.rs" role="src"/>
    <file name="core/store/src/reveals.rs" role="src"/>
    <file name="core/store/src/rollback.rs" role="src"/>

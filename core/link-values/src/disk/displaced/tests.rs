@@ -57,7 +57,8 @@ fn outcome(own: &str, stored: &DiskCopy, released: &[(&str, i64)]) -> String {
 
 #[test]
 fn a_host_holds_what_differs_until_somebody_decides() {
-    let cases: [(&str, &str, &[(&str, i64)], &str); 12] = [
+    type Released<'a> = &'a [(&'a str, i64)];
+    let cases: [(&str, &str, Released, &str); 12] = [
         ("A=2 B=1", "A=1 B=1", &[], "holds A: A=2 B=1"),
         ("A=1", "A=1", &[], "needless"),
         ("A=1 NEW=1", "A=1 GONE=1", &[], "holds GONE NEW: A=1 NEW=1"),
