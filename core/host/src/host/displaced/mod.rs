@@ -27,8 +27,6 @@ use overlay::Folder;
 pub(super) use overlay::{Replacement, key_of};
 pub use restore::{last_restore, last_restore_for};
 
-const LOG: &str = "cfgstore_server::host::displaced";
-
 /// The displaced copies of a host. The mirror thread owns them.
 pub struct DisplacedCopies {
     host: Arc<SharedHost>,
@@ -361,7 +359,7 @@ impl DisplacedCopies {
                 None => self.forget(name),
             },
             Err(error) => {
-                tracing::warn!(target: LOG, %error, "the values from before a restore were not compared with the store");
+                tracing::warn!(%error, "the values from before a restore were not compared with the store");
             }
         }
     }
