@@ -176,7 +176,7 @@ pub struct Variables {
     /// See [`SealedOverrides::digest`].
     pub overrides_digest: u64,
     /// The fingerprint of the stored values, without the overrides.
-    store_fingerprint: Fingerprint,
+    pub store_fingerprint: Fingerprint,
     name: Name,
     declaration: Declaration,
 }

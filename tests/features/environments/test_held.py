@@ -122,7 +122,11 @@ def test_the_hold_outlasts_reboots_and_restores_and_ends_for_each_written_name(w
     site.restore()
     until_held(site.store, "for DB_PASSWORD, OLD;")
     assert site.password() == "rotated"
+    watch = "env", "run", PROD, "--watch", "--", "sh", "-c", "echo $DB_PASSWORD; exec sleep 600"
+    worker = world.spawn(site.host.build / "cfgctl", "--no-start", *watch, env=site.host.env())
+    eventually(lambda: "rotated" in worker.log(), "the program's start")
     site.store.ctl("env", "set", PROD, "--variables=backup")
+    eventually(lambda: PASSWORD in worker.log(), "the program's restart")
     until_current(site.store)
     assert site.password() == site.run() == PASSWORD
 

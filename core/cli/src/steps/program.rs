@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use cfgstore_client::{Client, Error, ErrorKind, Watch, WatchOptions, cause};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::restart::{ProcessVariables, supervise};
 use crate::arguments::{Connection, Running};
@@ -27,6 +27,8 @@ const DEBOUNCE_DELAY: Duration = Duration::from_millis(250);
 /// The pause before a retry. Waiting for the next write would not do, because an outage or an outdated keyring can be
 /// over without one.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// How often [`ProgramWithVariables::is_outdated`] is asked.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The variables that hold a secret of `cfgctl`, or say where it is.
 const CREDENTIAL_VARIABLES: [&str; 6] = [
@@ -51,6 +53,8 @@ pub struct ProgramWithVariables<'a> {
     pub withheld: Vec<OsString>,
     /// The keys whose changes may change the variables.
     pub watched: Vec<WatchOptions>,
+    /// A callback that says whether the variables have changed since the last read, without a write of a watched key.
+    pub is_outdated: &'a dyn Fn() -> bool,
     /// A callback that gets the program's variables before each start.
     pub starting: &'a dyn Fn(&ProcessVariables),
 }
@@ -178,7 +182,7 @@ async fn watch_until_error(
         }
         last_error.clear();
 
-        match next_change(&mut watches).await {
+        match until_outdated(program, &mut watches).await {
             // After a restore or a compaction, the next round reads the current state.
             Err(error) if error.kind == ErrorKind::Compacted => return Ok(()),
             changed => changed?,
@@ -189,6 +193,18 @@ async fn watch_until_error(
         while Instant::now() < deadline
             && let Ok(Ok(())) = timeout_at(deadline, next_change(&mut watches)).await
         {}
+    }
+}
+
+/// Waits for an event of any of the watches, or until the variables have changed without one.
+async fn until_outdated(program: &ProgramWithVariables<'_>, watches: &mut [Watch]) -> Result<(), Error> {
+    loop {
+        if let Ok(changed) = timeout(POLL_INTERVAL, next_change(watches)).await {
+            return changed;
+        }
+        if (program.is_outdated)() {
+            return Ok(());
+        }
     }
 }
 

@@ -108,6 +108,7 @@ pub async fn run(
     let program = ProgramWithVariables {
         withheld: Vec::from_iter(keyring_variable(connection).filter(|_| !arguments.pass_keyring)),
         starting: &|_| {},
+        is_outdated: &|| false,
         client,
         running,
         settings: if arguments.pass_keyring {

@@ -6,6 +6,7 @@ use cfgstore_client::environments::WriteVariablesRequest;
 use cfgstore_client::fleet::environment_status;
 use cfgstore_client::{Client, Error, ErrorKind, Range, cause};
 use cfgstore_join::pb::EnvironmentStatusRequest;
+use cfgstore_link_values::Fingerprint;
 use cfgstore_link_values::wording::{DISPLACED, displaced_advice};
 use cfgstore_local::environment::{EnvironmentCopy, Variables};
 use cfgstore_local::{MinRevision, Source};
@@ -48,6 +49,12 @@ pub async fn read_held(client: &Client, environment: &Name) -> Option<Variables>
 pub fn is_held(client: &Client, environment: &Name) -> bool {
     let published = read_published(client, environment, MinRevision::default());
     published.is_some_and(|(variables, _)| variables.held().is_some())
+}
+
+/// Returns whether this host has ended its hold, or serves other values than those that were `read` from it.
+pub fn has_changed(client: &Client, environment: &Name, read: Fingerprint) -> bool {
+    let published = read_published(client, environment, MinRevision::default());
+    published.is_some_and(|(variables, _)| variables.held().is_none() || variables.store_fingerprint != read)
 }
 
 /// Reads an environment from the mirror of a running server, and returns it with the id of its store.

@@ -8,7 +8,7 @@
 
 mod recording;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::ffi::OsString;
@@ -72,6 +72,7 @@ pub async fn run(
         environment,
         container_overrides,
         blanks_secrets,
+        held: Cell::new(None),
     };
     let initial_values = match reader.read_store().await {
         Err(outage) if !running.fresh && is_outage(&outage) => reader.read_host_copy(&outage, output)?,
@@ -104,6 +105,7 @@ pub async fn run(
         settings,
         withheld,
         watched: vec![WatchOptions::prefix(environment.folder())],
+        is_outdated: &|| reader.has_hold_changed(),
     };
 
     let to_process_variables = |read: ProgramValues| {
@@ -133,6 +135,8 @@ struct ValueReader<'a> {
     container_overrides: BTreeMap<String, String>,
     /// Whether the program gets empty secrets, because it would write them to a file.
     blanks_secrets: bool,
+    /// The fingerprint of the last values without overrides, if they were read from the host because it held on to some.
+    held: Cell<Option<Fingerprint>>,
 }
 
 impl ValueReader<'_> {
@@ -142,6 +146,12 @@ impl ValueReader<'_> {
             return Some(own.clone());
         }
         (is_secret && self.blanks_secrets).then(String::new)
+    }
+
+    /// Returns whether the held values have changed since the last read. The end of a hold need not write a variable.
+    fn has_hold_changed(&self) -> bool {
+        let read = self.held.get();
+        read.is_some_and(|read| held::has_changed(self.client, self.environment, read))
     }
 
     /// Reads the newest variables from the store, applies overrides and replacements, and decrypts and resolves them.
@@ -155,8 +165,12 @@ impl ValueReader<'_> {
         if !stored.as_ref().is_err_and(is_outage)
             && (held::read_held(client, environment).await.is_some() || was_held)
         {
-            return self.resolve(read_host_copy(client.options(), environment)?.0);
+            let (variables, _) = read_host_copy(client.options(), environment)?;
+            self.held
+                .set(variables.held().map(|_| variables.store_fingerprint));
+            return self.resolve(variables);
         }
+        self.held.set(None);
         let mut stored = stored?;
         let mut fingerprint = Fingerprint::of(&stored);
 
