@@ -33,6 +33,14 @@ pub fn displaced_laggard(names: &[String], revision: i64) -> Laggard {
     }
 }
 
+/// Returns whether a [`displaced_laggard`] names a variable, or may have left it out.
+pub fn may_hold(laggard: &Laggard, variable: &str) -> bool {
+    let names = &laggard.name;
+    // No name has a space, so only an abbreviated list has this word.
+    let is_partial = names.is_empty() || names.contains(" and ") || names.len() >= MAX_HELD_NAMES_CHARS;
+    is_partial || names.split(", ").any(|name| name == variable)
+}
+
 /// Returns whether a host reports that it holds on to variables since a restore.
 pub fn is_holding(usage: &EnvironmentUsage) -> bool {
     (usage.laggards.iter()).any(|laggard| laggard.cause() == Cause::Displaced)

@@ -30,7 +30,7 @@ pub mod wording;
 pub use cfgstore_proto::cfgstore::v1::laggard::Cause;
 pub use cfgstore_proto::cfgstore::v1::remark::Kind as RemarkKind;
 pub use cfgstore_proto::cfgstore::v1::{Laggard, Remark};
-pub use laggards::{displaced_laggard, is_holding, new_laggard, resolves_automatically};
+pub use laggards::{displaced_laggard, is_holding, may_hold, new_laggard, resolves_automatically};
 pub use processes::{Activity, EarlierProcess, Processes, UsageRecord};
 pub use snapshot::UsageSnapshot;
 pub use values::{EnvironmentTag, Fingerprint, ValuesId};

@@ -115,6 +115,8 @@ def test_the_hold_outlasts_reboots_and_restores_and_ends_for_each_written_name(w
 
     site.store.ctl("env", "set", PROD, "SIZE=1", "--wait")
     until_held(site.store, "for ADDED, DB_PASSWORD;")
+    assert "has no variable ADDDE" in refusal(site.store, "env", "unset", PROD, "ADDDE")
+    refusal(site.store, "env", "revoke", "shop/prdo", f"--host={site.host.name}")
     site.store.ctl("env", "unset", PROD, "ADDED")
     until_held(site.store, "for DB_PASSWORD;")
     assert site.variables()["SIZE"] == "1" and not {"ADDED", "OLD"} & set(site.variables())

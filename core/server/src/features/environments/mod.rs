@@ -335,7 +335,11 @@ impl Environments {
         let caller = caller.clone();
         let environment = environment.clone();
         let params = params.clone();
-        let is_held = !state.ancestors().is_empty() && self.hosts.is_held(&environment);
+        let holds = if state.ancestors().is_empty() {
+            Vec::new()
+        } else {
+            self.hosts.holds(&environment)
+        };
         let make_plan = move || {
             let is_copy = !params.import && !params.copy_of.is_empty();
             let source = if is_copy {
@@ -346,7 +350,7 @@ impl Environments {
             let writer_in = |environment| ctx.variable_writer(&state, &caller, environment);
             let mut plan =
                 VariablesPlan::new(writer_in(&environment), source.as_ref().map(writer_in), &params)?;
-            plan.release_deleted(&state, &environment, &params, is_held)?;
+            plan.release_deleted(&state, &environment, &params, &holds)?;
             Ok((plan.to_command()?, plan))
         };
         self.ctx.short_work.run(make_plan).await?

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cfgstore_client::environment::{MAX_VARIABLES, Name, Problem, Stored, Text, check_name};
 use cfgstore_client::seal::{Keyring, is_managed, managed_id};
+use cfgstore_link_values::{Laggard, may_hold};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_server_base::errors;
 use cfgstore_store::{Caller, Command, Intent, KeyRange, Record, State, Txn, TxnOp, prefix_range_end};
@@ -472,18 +473,19 @@ impl VariablesPlan {
         Ok(())
     }
 
-    /// Adds the records of the deletions. If a host reports that the environment `is_held`, a variable that the store
-    /// lacks can be deleted too, because that host may have it.
+    /// Adds the records of the deletions. A variable that the store lacks can be deleted too, if one of the hosts'
+    /// `holds` may have it.
     pub fn release_deleted(
         &mut self,
         state: &State,
         environment: &Name,
         request: &pb::WriteVariablesRequest,
-        is_held: bool,
+        holds: &[Laggard],
     ) -> Result<(), Status> {
         let mut keys = Vec::new();
         for (variable, result) in request.variables.iter().zip(&mut self.results) {
             let key = environment.key(&variable.name);
+            let is_held = holds.iter().any(|hold| may_hold(hold, &variable.name));
             if is_held && variable.delete && result.kind() == ResultKind::Unchanged {
                 // The write of a record passes no rule of protection, and no proposal can have it.
                 if !request.proposal.is_empty() {

@@ -28,7 +28,7 @@ use cfgstore_host::host::pools::series::last_completed_step;
 use cfgstore_host::host::report::HostIdentity;
 use cfgstore_host::host::usage::{UsageSummary, summarize_usage};
 use cfgstore_join::HOST_USER_PREFIX;
-use cfgstore_link_values::EnvironmentTag;
+use cfgstore_link_values::{Cause, EnvironmentTag, Laggard};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_server_base::errors;
 use cfgstore_store::{AuthError, Caller, KeyRange, State};
@@ -228,14 +228,18 @@ impl Hosts {
         linked.map(ToString::to_string).collect()
     }
 
-    /// Returns whether a host holds on to variables of an environment since a restore.
-    pub(super) fn is_held(&self, environment: &cfgstore_client::environment::Name) -> bool {
+    /// Returns the report of each host that holds on to variables of an environment since a restore.
+    pub(super) fn holds(&self, environment: &cfgstore_client::environment::Name) -> Vec<Laggard> {
         let tag = EnvironmentTag::of(environment);
         let entries = self.latest_reports(Instant::now());
         let reports = entries.iter().filter_map(|entry| entry.report.usage.as_ref());
         reports
             .flat_map(|usage| &usage.environments)
-            .any(|usage| EnvironmentTag(usage.tag) == tag && cfgstore_link_values::is_holding(usage))
+            .filter(|usage| EnvironmentTag(usage.tag) == tag)
+            .flat_map(|usage| &usage.laggards)
+            .filter(|laggard| laggard.cause() == Cause::Displaced)
+            .cloned()
+            .collect()
     }
 
     /// Names the hosts on which a local override replaces, or may replace, a variable that `is_wanted` selects.

@@ -111,7 +111,7 @@ impl SecretsService {
         // deletion.
         let environment: Name = params.environment.parse().map_err(variable_error)?;
         // After a restore, a host may hold on to an environment and a grant that the backup lacks.
-        let may_have_grants = !state.ancestors().is_empty()
+        let may_have_grants = !self.hosts.holds(&environment).is_empty()
             || grants::list_grants(state.auth(), &environment) != pb::SecretGrants::default();
         if !(params.revoke && may_have_grants) {
             parse_existing_environment(&state, &params.environment)?;
