@@ -3,6 +3,7 @@
 //! The new store skips many revisions, so that it repeats none that clients have seen since the backup. It also needs
 //! the master keys, which no backup has. They open each environment's data keys, which in turn decrypt its secrets.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use cfgstore_client::environment::{Name, describe_locked};
@@ -12,7 +13,7 @@ use cfgstore_client::{Error, ErrorKind, Message, Result, cause};
 use cfgstore_etcd_snapshot::Loaded;
 use cfgstore_os::data_dir::{self, MASTER_KEYS, SET_ASIDE};
 use cfgstore_replica::{MemberConfig, RestoredMember};
-use cfgstore_store::{Caller, Command, REVISION_BUMP, Txn};
+use cfgstore_store::{FeatureLevel, REVISION_BUMP, TxnOp};
 
 const START_OF_2025_UNIX_MS: i64 = 1_735_689_600_000;
 const REVISIONS_PER_MS: i64 = 100;
@@ -87,21 +88,22 @@ impl Restore {
 
     /// Records that somebody has asked for the backup's variables, so that no host holds on to its newer ones. Call this
     /// before [`Restore::write`]. The record counts because its revision is higher than that in `loaded.source`.
-    pub fn release_variables(&mut self) -> Result<()> {
-        let command = Command::ServerTxn(Txn {
-            success: vec![cfgstore_store::release_variables("")],
-            ..Txn::default()
-        });
+    pub fn release_variables(&mut self) {
+        let mut writes = BTreeMap::new();
+        if let TxnOp::Put(put) = cfgstore_store::release_variables("") {
+            writes.insert(put.key, Some(put.value));
+        }
+        let store = &mut self.loaded.store;
         // Members that are restored one by one must agree, so no clock takes part.
-        let time_unix_ms = self.loaded.store.state().time().unix_ms;
-        let applied = self
-            .loaded
-            .store
-            .apply(time_unix_ms, &Caller::internal(), &command);
-        applied.map(drop).map_err(|error| {
-            let message = cause!("the backup's store cannot record the choice of variables: {error}");
-            invalid_argument(message.hint("restore it with `--variables=current`"))
-        })
+        let time_unix_ms = store.state().time().unix_ms;
+        // Below this level, the creation of the first environment would delete the record.
+        let level = FeatureLevel::Environments;
+        store.overwrite(
+            time_unix_ms,
+            "restored with the backup's variables",
+            level,
+            &writes,
+        );
     }
 
     /// Writes the store and its master keys to `config.data_dir`, which must be missing or empty.

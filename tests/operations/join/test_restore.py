@@ -119,6 +119,15 @@ def test_a_prefix_needs_the_choice_of_variables_too(world):
     assert reveal(a) == PASSWORD
 
 
+def test_the_choice_of_old_variables_is_recorded_with_a_schema_and_without_an_environment(world):
+    a, schema = world.store(), world.dir / "schema.json"
+    schema.write_text('{"type": "integer"}')
+    a.ctl("schema", "bind", "/shop/n", schema)
+    file = backup(a)
+    restore(declare(a), file, "--variables=backup")
+    assert declare(a).ctl("get", "/_cfgstore/env/released") == "1\n"
+
+
 def test_a_snapshot_jumps_and_members_that_are_restored_one_by_one_agree(world):
     a, file = declare(world.store()), world.dir / "snapshot.db"
     a.ctl("snapshot", "save", file)

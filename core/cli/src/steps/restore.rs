@@ -68,8 +68,8 @@ pub fn merge(
     let kept = present.merge_into(&mut backup, !wants_old_variables, is_cluster, &masters);
 
     let mut restore = Restore::new(backup, keys.recovery_key.clone(), keys.local.clone())?;
-    if wants_old_variables && restore.loaded.store.state().environments().next().is_some() {
-        restore.release_variables()?;
+    if wants_old_variables {
+        restore.release_variables();
     }
     Ok((restore, kept))
 }
