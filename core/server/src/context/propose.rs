@@ -172,6 +172,12 @@ impl Context {
             for _ in results.iter().filter(|applied| violates_schema(applied)) {
                 self.metrics.schema_refusals.fetch_add(1, Relaxed);
             }
+            if let Some(last) = results.last()
+                && self.is_after_restore_notice(commands, last.revision)
+            {
+                let reason = "a restore is about to replace the cluster".to_owned();
+                return Ok(Err(ProposeError::Unavailable { reason }));
+            }
             // If the schemas have changed even in the last attempt, the client can safely retry.
             if attempts == MAX_PROPOSAL_ATTEMPTS || !results.iter().any(has_outdated_schemas) {
                 return Ok(applied);

@@ -97,6 +97,14 @@ impl Context {
         Err(message.into_status(Code::FailedPrecondition))
     }
 
+    /// Returns whether commands that have left the store at `revision` were applied after the notice, which happens on
+    /// a member that lags. The restoring member may never see them, so they must not be confirmed.
+    pub(super) fn is_after_restore_notice(&self, commands: &[Command], revision: i64) -> bool {
+        self.restore_notice().is_some()
+            && revision >= self.notice_revision()
+            && !commands.iter().all(is_harmless)
+    }
+
     /// Stores the notice of this member, which has this name and endpoint. Returns `None` if another one is faster.
     pub async fn give_restore_notice(
         &self,
