@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX, SEALING_CHECK_KEY};
 use cfgstore_common::namespace::INVITE_PREFIX;
-use cfgstore_store::{Secret, State};
+use cfgstore_store::{PROTECT_PREFIX, Secret, State};
 
 use crate::join_records::{self, AUTHORITIES, TOKENS, Token, records_below};
 
@@ -27,7 +27,8 @@ pub fn access_hash(state: &State) -> u64 {
         (record.key(), token.expires, uses_left).hash(hasher);
     }
     let authorities = join_records::folder(state, AUTHORITIES);
-    for record in authorities.into_iter().chain(records_below(state, INVITE_PREFIX)) {
+    let others = [INVITE_PREFIX, PROTECT_PREFIX].map(|prefix| records_below(state, prefix));
+    for record in authorities.iter().chain(others.iter().flatten()) {
         (record.key(), record.value()).hash(hasher);
     }
 

@@ -42,6 +42,7 @@ impl Store {
             }
         }
         self.state.load_environments();
+        self.state.load_protections();
     }
 
     /// Replaces all users and roles, and their status.

@@ -12,6 +12,7 @@
 //! encryption keys, and for variables if the user wants the current ones. Nothing here reads a file or a clock.
 
 mod permissions;
+mod protections;
 mod records;
 mod redactions;
 #[cfg(test)]
@@ -48,6 +49,8 @@ pub enum KeptChange {
     DeletedRoles,
     /// Roles that have lost a permission.
     NarrowedRoles,
+    /// Prefixes that have become protected, or more strictly so.
+    ProtectedPrefixes,
     /// Tokens that were revoked, or have ended.
     EndedTokens,
     /// Users with a login that has ended.
@@ -161,6 +164,7 @@ pub(crate) fn merge(store: &mut Store, later: &Later<'_>, time_unix_ms: i64, kep
         present,
     };
     variables::keep_encryption_keys(sides, &mut writes, kept);
+    protections::keep_stricter(sides, &mut writes, kept);
     let roles_of_tokens = records::keep_tokens_and_identities(sides, &mut writes, kept);
     let erasure = redactions::keep_hidden(sides, later.masters, &mut writes, kept);
     let additions = users::Additions {

@@ -84,6 +84,14 @@ fn run(store: &mut Store, masters: &MasterKeys, steps: &str) {
                 write(store, &format!("/_cfgstore/env/declared/{name}"), Some(b"1"));
                 write(store, &format!("/{name}/env/"), Some(b"{}"));
             }
+            ["protect", prefix, approvals] => {
+                let rule = format!("approvals={approvals} role=root");
+                write(
+                    store,
+                    &format!("/_cfgstore/protect/{prefix}"),
+                    Some(rule.as_bytes()),
+                );
+            }
             ["rotate", name] => {
                 let key = format!("{DATA_KEYS_PREFIX}{name}");
                 let old = value_of(&state, key.as_bytes()).unwrap_or_default();
@@ -133,6 +141,10 @@ fn fact(state: &State, masters: &MasterKeys, question: &str) -> String {
             let permissions = role.permissions().iter();
             Vec::from_iter(permissions.map(|one| format!("{:?} {}", one.kind, text(&one.key)))).join("+")
         }),
+        ("approvals", key) => state
+            .protections_of(key.as_bytes())
+            .next()
+            .map(|rule| rule.approvals.to_string()),
         ("get", key) => value_of(state, key.as_bytes()).map(text),
         ("lines", key) => {
             value_of(state, key.as_bytes()).map(|value| text(value).lines().count().to_string())
@@ -216,6 +228,10 @@ const CASES: &[(&[&str], &[&str], &str)] = &[
     // A range that contains the key of a grant neither keeps nor creates that grant.
     (&["role all, permit all r /, permit all r /_cfgstore/env/reveal/shop"], &["-permit all /_cfgstore/env/reveal/shop"], "may all = Read /"),
     (&["role all, permit all r /"], &["-permit all /, permit all r /_cfgstore/env/reveal/shop"], "may all = "),
+    // Protection takes rights away.
+    (&[], &["protect /shop/ 1"], "approvals /shop/a = 1"),
+    (&["protect /a/ 1, protect /b/ 2"], &["protect /a/ 2, protect /b/ 1"], "approvals /a/x = 2, approvals /b/x = 2"),
+    (&["protect /shop/ 1"], &["del /_cfgstore/protect//shop/"], "approvals /shop/a = 1"),
     // Nobody is locked out.
     (&[], &[TEAM, "enable"], "enabled = true, password root = r1, roles anna = shop, may shop = ReadWrite /shop/"),
     (&[], &[TEAM, "put /_cfgstore/join/ca {}, enable"], "enabled = false"),

@@ -104,6 +104,7 @@ pub fn describe_kept(kept: &Kept) -> Vec<String> {
             KeptChange::RevokedRoles => "revoked roles of",
             KeptChange::DeletedRoles => "deleted roles",
             KeptChange::NarrowedRoles => "narrowed roles",
+            KeptChange::ProtectedPrefixes => "the protection of",
             KeptChange::EndedTokens => "revoked or ended tokens",
             KeptChange::EndedLogins => "ended logins of",
             KeptChange::RemovedMachines => "removed machines",
