@@ -35,6 +35,9 @@ pub struct Manifest {
     /// Whether the whole file was sealed, which proves that a holder of the master key wrote it.
     #[serde(skip)]
     pub is_sealed: bool,
+    /// Whether the file is a plain snapshot, which has no manifest of its own.
+    #[serde(skip)]
+    pub is_snapshot: bool,
     /// The names and addresses of its members, starting with the one that took the backup.
     pub members: Vec<(String, Address)>,
     /// A hash that changes with the permanent identities, the reusable tokens and the CA.

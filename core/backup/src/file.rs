@@ -69,6 +69,7 @@ pub fn open_file(
     if metadata.is_file() && !is_gzipped(&file) {
         let manifest = Manifest {
             time_ms: metadata.mtime().saturating_mul(1_000),
+            is_snapshot: true,
             ..Manifest::default()
         };
         return Ok((manifest, SnapshotFile::of_file(file, path, skip_hash_check)?));

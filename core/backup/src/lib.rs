@@ -15,6 +15,7 @@ mod merge;
 mod present;
 mod restore;
 mod sealed;
+mod substitute;
 mod wording;
 
 use std::collections::BTreeMap;
@@ -34,6 +35,7 @@ pub use merge::{Kept, KeptChange};
 pub use present::{Present, Unreadable, keys_changed_after};
 pub use restore::{Restore, RevisionJump, load_local_master_keys, read_recovery_key};
 pub use sealed::key_ids;
+pub use substitute::{is_named_as_snapshot, refuse_substitute};
 
 /// Starts each warning about backups in a member's status.
 pub const WARNING_PREFIX: &str = "backups: ";

@@ -16,6 +16,7 @@ use cfgstore_store::{Ancestor, State};
 
 use crate::merge::{self, Kept, Later};
 use crate::restore::invalid_argument;
+use crate::substitute::sealing_revision;
 use crate::{Manifest, StoreOverview, list_backups};
 
 /// The most stores that are read from `set-aside/`, and from each folder of backups.
@@ -153,8 +154,9 @@ impl Present {
         if !knows_all {
             present.read_set_aside(&host.data_dir, origin);
             let own_folder = std::path::absolute(file).unwrap_or_default().with_file_name("");
+            let needs_seal = sealing_revision(&backup_state).is_some();
             for folder in BTreeSet::from([&host.backup_dir, &own_folder]) {
-                present.read_backups(folder, file, origin, masters);
+                present.read_backups(folder, file, origin, masters, needs_seal);
             }
         }
 
@@ -224,8 +226,16 @@ impl Present {
         }
     }
 
-    /// Reads the newest backup of each store in a folder, unless that is the `chosen` one, or an ancestor's.
-    fn read_backups(&mut self, folder: &Path, chosen: &Path, backup: Origin<'_>, masters: &MasterKeys) {
+    /// Reads the newest backup of each store in a folder, unless that is the `chosen` one, or an ancestor's. With
+    /// `needs_seal`, an unsealed one is left out, because anybody could have written it to alter the result.
+    fn read_backups(
+        &mut self,
+        folder: &Path,
+        chosen: &Path,
+        backup: Origin<'_>,
+        masters: &MasterKeys,
+        needs_seal: bool,
+    ) {
         let ancestors = backup.ancestors.iter();
         let mut seen = BTreeSet::from_iter(ancestors.map(|ancestor| format!("{:x}", ancestor.cluster_id)));
         let mut newest = list_backups(folder).unwrap_or_default();
@@ -236,6 +246,16 @@ impl Present {
             let skip_hash_check = false;
             let opened = crate::open(&other.file, skip_hash_check, masters);
             match opened.and_then(|(manifest, snapshot)| Ok((manifest, snapshot.load()?))) {
+                Ok((manifest, loaded)) if needs_seal && !manifest.is_sealed => {
+                    let kinship =
+                        Origin::of(loaded.source.cluster_id, &loaded.store.state()).kinship_to(backup);
+                    if matches!(kinship, Kinship::Descendant | Kinship::Sibling) {
+                        self.unreadable.push(Unreadable {
+                            path: other.file,
+                            reason: "it is not sealed, so nothing proves that it is genuine".to_owned(),
+                        });
+                    }
+                }
                 Ok((manifest, loaded)) => self.stores.push(FoundStore {
                     source: other.file,
                     cluster_id: loaded.source.cluster_id,

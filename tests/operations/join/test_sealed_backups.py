@@ -120,6 +120,19 @@ def test_another_machine_needs_the_key_and_notices_every_change(world: World) ->
     assert NOT_SEALED in other.try_ctl(*restore, changed, with_key).stderr
     assert reveal(other) == PASSWORD
 
+    # The store knows since when it seals, and so does a folder with an earlier sealed backup.
+    folder = world.dir / "downloads"
+    folder.mkdir(mode=0o700)
+    substitute = shutil.copy(unsealed, folder / backup(a).name)
+    for command in restore, (*restore, "--prefix=/other/"), ("backup", "verify"):
+        assert "may have replaced it" in refusal(a, *command, substitute)
+    shutil.copy(sealed, folder)
+    assert "may have replaced it" in refusal(other, *restore, substitute, with_key)
+    a.ctl("backup", "verify", unsealed)
+    a.ctl("snapshot", "save", world.dir / "snapshot")
+    a.ctl("backup", "verify", world.dir / "snapshot")
+    assert "may have replaced it" in refusal(other, *restore, shutil.copy(world.dir / "snapshot", changed))
+
     fresh = world.store()
     for command in readers:
         run(fresh.build / "cfgctl", "--timeout=60", *command, with_key, env=fresh.env())

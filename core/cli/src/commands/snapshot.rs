@@ -127,6 +127,7 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
     let (manifest, snapshot) = cfgstore_backup::open(&restore.file, restore.skip_hash_check, &keys)?;
     let loaded = snapshot.load()?;
     drop((snapshot, progress));
+    cfgstore_backup::refuse_substitute(&manifest, &loaded, &restore.file, None)?;
     warn_if_unsealed(&manifest, &restore.file, &keys);
     let keys = Keys {
         recovery_key,

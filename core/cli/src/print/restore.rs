@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use cfgstore_backup::{Kept, KeptChange, Manifest, Present, Unreadable};
+use cfgstore_backup::{Kept, KeptChange, Manifest, Present, Unreadable, is_named_as_snapshot};
 use cfgstore_client::seal::master::MasterKeys;
 use cfgstore_common::join_abbreviated;
 use cfgstore_join::{HOST_USER_PREFIX, Node};
@@ -24,8 +24,7 @@ pub const UNSEALED_BACKUP: &str = "this backup is not sealed, so nothing proves 
 /// must stay usable, so only the operator can tell. Somebody without a master key expects no seal, and neither does
 /// somebody who names a snapshot.
 pub fn may_be_substitute(manifest: &Manifest, path: &Path, keys: &MasterKeys) -> bool {
-    let is_named_as_snapshot = path.extension().is_some_and(|extension| extension == "db");
-    !manifest.is_sealed && !keys.is_empty() && !is_named_as_snapshot
+    !manifest.is_sealed && !keys.is_empty() && !is_named_as_snapshot(path)
 }
 
 /// Warns if the file [may be a substitute](may_be_substitute) for a sealed backup.

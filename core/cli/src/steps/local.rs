@@ -8,10 +8,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
-use cfgstore_backup::{available_master_keys, read_recovery_key};
+use cfgstore_backup::{Manifest, available_master_keys, read_recovery_key};
 use cfgstore_client::seal::master::MasterKeys;
 use cfgstore_client::{Address, Client, Error, ErrorCode, ErrorKind, Message, Options, cause};
 use cfgstore_client::{host::HostPaths, trust};
+use cfgstore_etcd_snapshot::Loaded;
 use cfgstore_join::local::{RoleChangeResponse, RoleResponse};
 use cfgstore_os::Machine;
 use serde::Serialize;
@@ -65,6 +66,20 @@ pub fn read_master_keys(connection: &Connection, recovery_key: Option<&Path>) ->
         Ok(paths) => available_master_keys(paths.data_dir(), recovery_key.as_ref()),
         Err(_) => recovery_key.unwrap_or_default(),
     })
+}
+
+/// Fails if an unsealed file should be sealed, as far as it and this host's store can tell.
+pub fn refuse_substitute(
+    connection: &Connection,
+    manifest: &Manifest,
+    loaded: &Loaded,
+    file: &Path,
+) -> Result<(), Failure> {
+    let paths = host_paths(connection).ok();
+    let data_dir = paths.as_ref().map(HostPaths::data_dir);
+    Ok(cfgstore_backup::refuse_substitute(
+        manifest, loaded, file, data_dir,
+    )?)
 }
 
 /// If root runs the command, switches to the unix user who owns the store. That user controls the files and symbolic

@@ -23,6 +23,7 @@ use crate::print::difference::{JsonDifference, counts};
 use crate::print::restore::{describe_kept, warn_if_unsealed};
 use crate::print::{secrets::mask_for_log, show::DifferenceStyle};
 use crate::steps::check::{self, WriteCheck};
+use crate::steps::local::refuse_substitute;
 use crate::steps::proposal::report_proposed;
 use crate::steps::restore::choose_variables;
 use crate::{clients, stderr, time};
@@ -188,6 +189,7 @@ async fn choose_backup(
         let skip_hash_check = false;
         let (manifest, snapshot) = cfgstore_backup::open(&file, skip_hash_check, &keys)?;
         let loaded = snapshot.load()?;
+        refuse_substitute(connection, &manifest, &loaded, &file)?;
         let description = format!("the backup of {}", time::utc(manifest.time_ms));
 
         // The key that declares an environment does not count. If an environment was deleted and created again, a later

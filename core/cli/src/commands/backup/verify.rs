@@ -23,6 +23,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::print::restore::may_be_substitute;
 use crate::steps::check;
+use crate::steps::local::refuse_substitute;
 use crate::value::to_line;
 use crate::{clients, stderr, time};
 
@@ -53,7 +54,9 @@ pub async fn run(
         Err(error @ OpenError::NeedsKey { .. }) => return Ok(report_only_checksum(&path, &error, out)),
         opened => opened?,
     };
-    let restore = Restore::new(snapshot.load()?, recovery_key.clone(), masters.clone())?;
+    let loaded = snapshot.load()?;
+    refuse_substitute(connection, &manifest, &loaded, &path)?;
+    let restore = Restore::new(loaded, recovery_key.clone(), masters.clone())?;
     // A restored cluster must be able to sign with its CA.
     if let Some(keychain) = manifest.usable_keychain()? {
         keychain.sign_claim("verify")?;

@@ -126,6 +126,12 @@ pub async fn run(
         arguments,
     };
     drop(snapshot);
+    cfgstore_backup::refuse_substitute(
+        &source.manifest,
+        &source.loaded,
+        &source.path,
+        Some(&host.data_dir),
+    )?;
 
     for attempt in 0..MAX_ATTEMPTS {
         let staged = source.stage(&host).await?;

@@ -16,7 +16,7 @@ use crate::prefixes::{is_written_only_by_server, selects};
 use crate::print::restore::warn_if_unsealed;
 use crate::progress::Progress;
 use crate::steps::check::ok_unless_outage;
-use crate::steps::local::read_master_keys;
+use crate::steps::local::{read_master_keys, refuse_substitute};
 
 /// Number of keys per request.
 const PAGE_KEYS: u32 = 200;
@@ -61,6 +61,7 @@ impl Source {
         let (manifest, snapshot) = cfgstore_backup::open(Path::new(from), skip_hash_check, &keys)?;
         let loaded = snapshot.load()?;
         drop(progress);
+        refuse_substitute(connection, &manifest, &loaded, Path::new(from))?;
         warn_if_unsealed(&manifest, Path::new(from), &keys);
         Ok(Source::File(Box::new(loaded.store.state())))
     }

@@ -1,0 +1,94 @@
+//! Refuses an unsealed file that stands in the place of a sealed backup.
+//!
+//! Anybody can write an unsealed file, and earlier backups must stay usable. But a store never returns to unsealed
+//! backups, so a file is refused if its store is known to have been sealing at the time that the file claims.
+
+use std::fs::File;
+use std::path::Path;
+
+use cfgstore_client::seal::master::SEALING_CHECK_KEY;
+use cfgstore_client::{Result, cause};
+use cfgstore_etcd_snapshot::Loaded;
+use cfgstore_replica::read_stored;
+use cfgstore_store::State;
+
+use crate::restore::invalid_argument;
+use crate::{Backup, Manifest, list_backups, parse_backup_path, sealed};
+
+/// Returns whether the file's name says that it is a snapshot, of which nobody expects a seal.
+pub fn is_named_as_snapshot(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "db")
+}
+
+/// Fails if the file at `path` is unsealed, but should be sealed. The evidence comes from its own content, from the
+/// backups beside it, and from the store in `data_dir`.
+pub fn refuse_substitute(
+    manifest: &Manifest,
+    loaded: &Loaded,
+    path: &Path,
+    data_dir: Option<&Path>,
+) -> Result<()> {
+    let is_named_as_backup = path.extension().is_some_and(|extension| extension == "gz");
+    if manifest.is_sealed || is_named_as_snapshot(path) || (manifest.is_snapshot && !is_named_as_backup) {
+        return Ok(());
+    }
+
+    let state = loaded.store.state();
+    let content = Backup {
+        file: path.to_owned(),
+        time_ms: manifest.time_ms,
+        store: format!("{:x}", loaded.source.cluster_id),
+        kind: String::new(),
+    };
+    // The name of a file and its content each claim a store and a time.
+    let claims = Vec::from_iter(parse_backup_path(path.to_owned()).into_iter().chain([content]));
+    let should_be_sealed = sealing_revision(&state).is_some()
+        || claims.iter().any(follows_sealed_backup)
+        || data_dir.is_some_and(|dir| was_sealing(dir, &claims, state.revision()));
+    if !should_be_sealed {
+        return Ok(());
+    }
+    let message = cause!(
+        "{} is not sealed, although its store was sealing its backups by then, so somebody may have replaced it",
+        path.display()
+    );
+    Err(invalid_argument(message.hint(
+        "use another backup. If you are sure that this one is genuine, give it a name that ends in .db",
+    )))
+}
+
+/// Returns the revision since which a store seals its backups.
+pub(crate) fn sealing_revision(state: &State) -> Option<i64> {
+    let key = SEALING_CHECK_KEY.as_bytes();
+    let record = state.get(key).filter(|_| state.is_server_key(key))?;
+    Some(record.create_revision())
+}
+
+/// Returns whether the file's folder has an earlier backup of the same store that is sealed.
+fn follows_sealed_backup(claim: &Backup) -> bool {
+    let file = std::path::absolute(&claim.file).unwrap_or_default();
+    let others = list_backups(&file.with_file_name("")).unwrap_or_default();
+    others.iter().any(|other| {
+        other.store == claim.store
+            && other.time_ms <= claim.time_ms
+            && File::open(&other.file).is_ok_and(|opened| sealed::is_sealed(&opened).unwrap_or(false))
+    })
+}
+
+/// Returns whether the store in `data_dir` is a claimed one, and was sealing at the claimed time or at `revision`.
+fn was_sealing(data_dir: &Path, claims: &[Backup], revision: i64) -> bool {
+    let Ok(Some(member)) = read_stored(data_dir) else {
+        return false;
+    };
+    let Some(since) = sealing_revision(&member.state) else {
+        return false;
+    };
+    // If the history has lost that change, a later one gives a safe bound.
+    let first_change = member.state.logged_changes_after((since - 1, u32::MAX)).next();
+    let since_ms = first_change.map_or(i64::MAX, |change| change.commit.time_unix_ms);
+
+    let store = format!("{:x}", member.cluster_id);
+    claims
+        .iter()
+        .any(|claim| claim.store == store && (revision >= since || claim.time_ms > since_ms))
+}
