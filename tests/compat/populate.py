@@ -7,6 +7,7 @@ from pathlib import Path
 
 from compat import (
     applied_files,
+    copied_backup,
     descriptions,
     displaced,
     environments,
@@ -319,6 +320,10 @@ def create(workspace, target):
     root = workspace.directory / "held"
     root.mkdir(mode=0o700)
     pack("held", root, held.FILES, {"kind": "held"}, held.create(workspace, root))
+
+    root = workspace.directory / "copied-backup"
+    root.mkdir(mode=0o700)
+    pack("copied-backup", root, copied_backup.FILES, {"kind": "copied-backup"}, copied_backup.create(workspace, root))
 
     root = workspace.directory / "sealed-backups"
     root.mkdir(mode=0o700)

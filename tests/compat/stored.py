@@ -11,6 +11,7 @@ import tarfile
 
 from compat import (
     applied_files,
+    copied_backup,
     descriptions,
     displaced,
     environments,
@@ -215,6 +216,8 @@ def open_fixture(workspace, root, about):
         return content
     if kind == "applied-files":
         return applied_files.read(workspace, root)
+    if kind == "copied-backup":
+        return copied_backup.read(workspace, root)
     if kind == "descriptions":
         return descriptions.read(workspace, root)
     if kind == "displaced":
