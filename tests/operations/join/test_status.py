@@ -104,6 +104,7 @@ def test_commands_work_through_the_socket_of_each_kind_of_host(world):
     a = create(world.store())
     b = add_member(a, world.store())
     web = add_host(b, world.store(), "--prefix=/shop/")
+    a.ctl("env", "recovery-key", world.dir / "recovery.key")
     for host in a, b, web:
         assert "3 of 3 live hosts" in host.try_ctl("put", "/shop/n", "1", "--wait", "--wait-timeout=60").stderr
         assert host.ctl("endpoint", "health", "--cluster").count("is healthy") == 2
