@@ -313,8 +313,8 @@ impl JoinRecords {
         if !self.authorities.is_rotating {
             return Vec::new();
         }
-        self.identities
-            .values()
+        self.nodes()
+            .map(|(_, identity)| identity)
             .filter(|identity| {
                 identity.kind == Kind::Member && identity.authority != self.authorities.newest_fingerprint()
             })
