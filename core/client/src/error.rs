@@ -120,7 +120,7 @@ pub struct Parts {
     /// The beginning of the message, if that names a call and a server's address.
     call: String,
     for_people: Message,
-    /// The end of the hint, if that is the client's general advice for such a failure.
+    /// The client's general advice for such a failure, if the hint has it. Only an earlier attempt's error may follow it.
     advice: &'static str,
 }
 
@@ -210,11 +210,11 @@ impl Error {
         self
     }
 
-    fn advice(&self) -> &'static str {
+    pub(crate) fn advice(&self) -> &'static str {
         self.parts.as_ref().map_or("", |parts| parts.advice)
     }
 
-    /// Returns whether the hint ends with the client's general advice, such as that for a write with an unknown outcome.
+    /// Returns whether the hint has the client's general advice, such as that for a write with an unknown outcome.
     pub fn has_advice(&self) -> bool {
         !self.advice().is_empty()
     }
@@ -222,10 +222,8 @@ impl Error {
     /// Like [`Error::without_call`], with `advice` in the place of the client's general advice.
     pub fn with_other_advice(&self, advice: &str) -> Message {
         let mut message = self.without_call();
-        if self.has_advice()
-            && let Some(rest) = message.hint.strip_suffix(self.advice())
-        {
-            message.hint = format!("{rest}{advice}");
+        if self.has_advice() {
+            message.hint = message.hint.replace(self.advice(), advice);
         }
         message
     }

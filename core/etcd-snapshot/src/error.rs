@@ -6,6 +6,9 @@ use std::path::{Path, PathBuf};
 use cfgstore_store::LoadError;
 use thiserror::Error;
 
+/// The fault of a file in the format of gzip.
+pub(crate) const COMPRESSED: &str = "it is compressed";
+
 /// A snapshot file cannot be used. No data was modified.
 #[derive(Debug, Error)]
 #[non_exhaustive]
@@ -19,7 +22,12 @@ pub enum SnapshotError {
         source: io::Error,
     },
     /// The file is not a snapshot, or its meta pages are corrupt.
-    #[error("{} is not an etcd snapshot: {fault}", .path.display())]
+    #[error(
+        "{} is not an etcd snapshot: {fault}{separator}{hint}",
+        .path.display(),
+        separator = if self.hint().is_empty() { "" } else { "; " },
+        hint = self.hint()
+    )]
     Foreign {
         /// The file.
         path: PathBuf,
@@ -95,6 +103,9 @@ impl SnapshotError {
             Self::Truncated { .. } | Self::HashMismatch { .. } | Self::Damaged { .. } => {
                 "take another snapshot"
             }
+            Self::Foreign {
+                fault: COMPRESSED, ..
+            } => "unpack it, or use `cfgctl backup restore` for an automatic backup",
             Self::HashMissing { .. } => "--skip-hash-check uses it anyway",
             _ => "",
         }

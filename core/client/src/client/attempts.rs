@@ -189,6 +189,8 @@ fn append_previous_error(before: Option<&Error>, error: Error) -> Error {
     let separator = "; before that, ";
     let exact = format!("{error}{separator}{before}");
     let for_people = error.for_people().followed_by(separator, before.for_people());
+    // The advice for a write with an unknown outcome holds whatever has happened before.
+    let advice = if error.maybe_committed { error.advice() } else { "" };
 
     Error {
         kind: if is_cut_off { before.kind } else { error.kind },
@@ -197,7 +199,9 @@ fn append_previous_error(before: Option<&Error>, error: Error) -> Error {
         } else {
             error.code
         },
-        ..error.with_texts(String::new(), exact, for_people)
+        ..error
+            .with_texts(String::new(), exact, for_people)
+            .ending_in_advice(advice)
     }
 }
 

@@ -8,6 +8,8 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
+use cfgstore_os::container::{explain_unreadable, secret_advice};
+
 use crate::error::{Error, Result};
 use crate::message::Message;
 use crate::settings::credentials::Secret;
@@ -107,7 +109,7 @@ fn read_file(path: &Path) -> Result<Secret> {
     // A named pipe must not block the program.
     cfgstore_os::open_nonblocking(path)
         .and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes))
-        .map_err(|error| read_error(cfgstore_os::container::explain_unreadable(&error).into()))?;
+        .map_err(|error| read_error(Message::ending_in(&explain_unreadable(&error), &secret_advice())))?;
 
     let text = cfgstore_common::text::decode(&bytes)
         .map_err(|error| read_error(Message::ending_in(&error.cause, error.cause.hint())))?;

@@ -19,6 +19,7 @@ use cfgstore_backup::{
     ACCESS_BACKUP_KIND, Backup, StoreOverview, VARIABLES_BACKUP_KIND, WARNING_PREFIX, default_dir,
     list_backups, read_manifest,
 };
+use cfgstore_client::Message;
 use cfgstore_common::IgnorePoison;
 use cfgstore_join::{HOST_USER_PREFIX, now};
 use cfgstore_os::data_dir::LOST_BACKUP_HOOK;
@@ -201,21 +202,21 @@ impl Backups {
     }
 
     /// Takes a backup now, even without a majority. Returns the file, and whether its data is known to be current.
-    pub async fn create_manual_backup(&self) -> Result<(PathBuf, bool), String> {
+    pub async fn create_manual_backup(&self) -> Result<(PathBuf, bool), Message> {
         let is_confirmed = self.is_confirmed_by_majority().await;
         let kind = if is_confirmed { MANUAL } else { UNCONFIRMED };
         Ok((self.take_backup(kind).await?, is_confirmed))
     }
 
     /// Takes a backup, and returns its file. A store that seals its backups takes none without the key.
-    async fn take_backup(&self, kind: &'static str) -> Result<PathBuf, String> {
+    async fn take_backup(&self, kind: &'static str) -> Result<PathBuf, Message> {
         let ctx = &self.files.ctx;
         if kind != UNCONFIRMED {
             ctx.obtain_backup_key().await;
         }
         let key = ctx.backup_key(&ctx.member.state());
         if key.seals_everything && key.master.is_empty() {
-            return Err(BackupProblem::NoMasterKey.into_text());
+            return Err(BackupProblem::NoMasterKey.into_message());
         }
         self.run_blocking(|files| files.write_backup(kind)).await
     }
@@ -234,18 +235,18 @@ impl Backups {
     }
 
     /// Records that the backup with this file's name is on another machine.
-    pub async fn confirm_copy(&self, file: &Path) -> Result<(), String> {
+    pub async fn confirm_copy(&self, file: &Path) -> Result<(), Message> {
         let backups = self.run_blocking(BackupFiles::list_backups).await?;
         let mut files = backups.into_iter().map(|backup| backup.file);
         let Some(own) = files.find(|own| own.file_name() == file.file_name()) else {
-            return Err(BackupProblem::NotOfThisStore { dir: &self.files.dir }.into_text());
+            return Err(BackupProblem::NotOfThisStore { dir: &self.files.dir }.into_message());
         };
         let revision = self.run_blocking(move |files| files.verify_backup(&own)).await?;
         self.record_copy(revision).await
     }
 
     /// Records that a backup with this revision is on another machine.
-    async fn record_copy(&self, revision: i64) -> Result<(), String> {
+    async fn record_copy(&self, revision: i64) -> Result<(), Message> {
         // Both writers of the file use one temporary name.
         let _writing = self.copy_lock.lock().await;
         if revision > self.state.borrow().copied_revision {
@@ -268,7 +269,10 @@ impl Backups {
             return;
         }
         while file.exists() {
-            self.set_problem("hook", Some(BackupProblem::HookLost { file: &file }.into_text()));
+            self.set_problem(
+                "hook",
+                Some(BackupProblem::HookLost { file: &file }.into_message()),
+            );
             sleep(POLL_INTERVAL).await;
         }
         self.set_problem("hook", None);
@@ -297,7 +301,7 @@ impl Backups {
     /// Takes a backup if the interval has passed, or if the machines or the access differ from those in the newest
     /// backup. `checked` is the last version of the store that needed no backup. While the store stays at that version,
     /// the newest backup need not be read again.
-    async fn back_up_if_due(&self, checked: &mut Option<StoreVersion>) -> Result<(), String> {
+    async fn back_up_if_due(&self, checked: &mut Option<StoreVersion>) -> Result<(), Message> {
         let backups = self.run_blocking(BackupFiles::list_backups).await?;
         let state = self.files.ctx.member.state();
         let version = Some(StoreVersion {
@@ -344,7 +348,7 @@ impl Backups {
             self.take_backup(kind).await?;
             self.state.send_modify(|state| state.newest = Some(now()));
         } else if newest.is_some_and(is_overdue) {
-            return Err(BackupProblem::Overdue.into_text());
+            return Err(BackupProblem::Overdue.into_message());
         }
         Ok(())
     }
@@ -366,7 +370,7 @@ impl Backups {
     }
 
     /// Takes a backup after [`VARIABLES_BACKUP_DELAY`] if a variable is newer than the newest backup.
-    async fn back_up_new_variables(&self) -> Result<(), String> {
+    async fn back_up_new_variables(&self) -> Result<(), Message> {
         let is_needed = |files: &BackupFiles| -> io::Result<bool> {
             if !files.has_new_variables() {
                 return Ok(false);
@@ -427,13 +431,13 @@ impl Backups {
                 .send_modify(|state| state.hook_error = failure.as_deref().map(to_ascii));
             self.set_problem(
                 "hook",
-                failure.map(|cause| BackupProblem::HookFailed { cause }.into_text()),
+                failure.map(|cause| BackupProblem::HookFailed { cause }.into_message()),
             );
         }
     }
 
     /// Sets or clears the problem of one task, and logs it if it is new.
-    fn set_problem(&self, source: &'static str, problem: Option<String>) {
+    fn set_problem(&self, source: &'static str, problem: Option<Message>) {
         let mut problems = self.problems.lock().ignore_poison();
         let previous = problems.remove(source);
         if let Some(problem) = problem {
@@ -454,7 +458,7 @@ impl Backups {
     async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce(&BackupFiles) -> io::Result<T> + Send + 'static,
-    ) -> Result<T, String> {
+    ) -> Result<T, Message> {
         let files = self.files.clone();
         let done = tokio::task::spawn_blocking(move || work(&files)).await;
         done.unwrap_or_else(|error| Err(error.into())).map_err(|error| {
@@ -462,7 +466,7 @@ impl Backups {
                 dir: &self.files.dir,
                 error,
             }
-            .into_text()
+            .into_message()
         })
     }
 }

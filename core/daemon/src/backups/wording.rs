@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 
+use cfgstore_client::{Message, cause};
 use cfgstore_os::Machine;
 
 /// A problem of the automatic backups. Its text follows the prefix `backups: `, so "none" and "one" mean backups.
@@ -22,34 +23,40 @@ pub(super) enum BackupProblem<'a> {
 }
 
 impl BackupProblem<'_> {
-    pub fn into_text(self) -> String {
+    pub fn into_message(self) -> Message {
         match self {
-            BackupProblem::HookLost { file } => Machine::detect().adapt_hint(&format!(
-                "none has left this machine since the restore, which lost the --on-backup command; set it again \
-                 ({file:?} names its program), or do without it: `sudo rm {file:?}`"
-            )),
+            BackupProblem::HookLost { file } => {
+                let hint = format!(
+                    "set it again ({file:?} names its program), or do without it: `sudo rm {file:?}`"
+                );
+                cause!("none has left this machine since the restore, which lost the --on-backup command")
+                    .hint(Machine::detect().adapt_hint(&hint))
+            }
             BackupProblem::HookFailed { cause } => {
-                format!("--on-backup failed ({cause}); try it as the server's user")
+                cause!("--on-backup failed ({cause})").hint("try it as the server's user")
             }
-            BackupProblem::NotOfThisStore { dir } => format!(
-                "{} has no backup of this store with that name; copy the file that `cfgctl backup create` prints, and \
-                 name that",
-                dir.display()
-            ),
+            BackupProblem::NotOfThisStore { dir } => {
+                cause!("{} has no backup of this store with that name", dir.display())
+                    .hint("copy the file that `cfgctl backup create` prints, and name that")
+            }
             BackupProblem::Overdue => {
-                "one is overdue, because this member lags or has no leader; start the others".to_owned()
+                cause!("one is overdue, because this member lags or has no leader").hint("start the others")
             }
-            BackupProblem::NoMasterKey => {
-                "none is taken, because this member lacks the master key that seals them; run `cfgctl env unlock FILE` with the \
-                 recovery key, or if that is lost, save a new one with `cfgctl env recovery-key FILE`".to_owned()
-            }
+            BackupProblem::NoMasterKey => cause!(
+                "none is taken, because this member lacks the master key that seals them"
+            )
+            .hint(
+                "run `cfgctl env unlock FILE` with the recovery key, or if that is lost, save a new one with \
+                     `cfgctl env recovery-key FILE`",
+            ),
             BackupProblem::Disk { dir, error } => {
                 let remedy = if error.kind() == io::ErrorKind::ReadOnlyFilesystem {
                     "under systemd, add it to the unit's ReadWritePaths= (see docs/operate/hosts.md#the-systemd-service)"
                 } else {
                     "check its owner and free space"
                 };
-                format!("cannot back up to {}: {error}; {remedy}, or set --backup-dir", dir.display())
+                cause!("cannot back up to {}: {error}", dir.display())
+                    .hint(format!("{remedy}, or set --backup-dir"))
             }
         }
     }

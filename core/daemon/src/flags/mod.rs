@@ -271,6 +271,9 @@ const DEFAULT_CLIENT_URL: &str = "http://127.0.0.1:2379";
 const CONNECTIONS_WITH_CONSUL: usize = 16_384;
 
 impl Flags {
+    /// The advice with which the refusal of a flag of a cluster that is set up by hand ends.
+    pub(crate) const MANUAL_FLAG_HINT: &str = "to use join tokens, start cfgstored without it";
+
     /// Returns the logging settings. Fails if a flag is invalid.
     pub fn logging(&self) -> Result<Logging, StartError> {
         self.logs.read()
@@ -352,7 +355,10 @@ impl Flags {
         match conflicts.into_iter().find(|(_, is_set)| *is_set) {
             Some((flag, _)) => Err(StartError::config(
                 flag,
-                "is for a cluster that is set up by hand; to use join tokens, start cfgstored without it",
+                format!(
+                    "is for a cluster that is set up by hand; {}",
+                    Self::MANUAL_FLAG_HINT
+                ),
             )),
             None => self.agent.check_unused(),
         }

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use super::settings::is_autostarted;
-use super::wording::{CommandError, request_error, request_error_with_hint};
+use super::wording::{CommandError, flags_error, request_error, request_error_with_hint};
 use super::{Host, RunningServer, StopReason, join, leave, lost_store, restore};
 use crate::backups::{Backups, build_overview};
 
@@ -77,7 +77,10 @@ async fn handle_call(
         }
         "backup" => {
             let backups = backups.ok_or(CommandError::NoStore)?;
-            let (file, is_confirmed) = backups.create_manual_backup().await.map_err(request_error)?;
+            let (file, is_confirmed) = backups
+                .create_manual_backup()
+                .await
+                .map_err(request_error_with_hint)?;
             return Ok(json!({ "file": file.to_string_lossy(), "confirmed": is_confirmed }));
         }
         "backup/confirm-copy" => {
@@ -86,7 +89,7 @@ async fn handle_call(
             backups
                 .confirm_copy(request.file.as_ref())
                 .await
-                .map_err(request_error)?;
+                .map_err(request_error_with_hint)?;
             return Ok(json!({}));
         }
         "start-fresh" => *commit = lost_store::prepare_fresh_start(host, running)?,
@@ -161,7 +164,7 @@ async fn prepare_create(
     if !CERTIFICATE_TTL_RANGE_SECS.contains(&request.certificate_secs) {
         return Err(CommandError::CertificateTtlOutOfRange.into());
     }
-    host.flags.check_for_joining().map_err(request_error)?;
+    host.flags.check_for_joining().map_err(flags_error)?;
     check_single_host(running)?;
 
     // Unless the administrator has confirmed it with `keep_users`, the store's users must not gain access to the new

@@ -28,7 +28,7 @@ use cfgstore_store::{Range, Record, State};
 use super::automatic::environment_token_id;
 use super::commands::{CommitFn, check_other_protocols};
 use super::settings::Settings;
-use super::wording::{JoinError, JoinWarning, request_error, request_error_with_hint};
+use super::wording::{JoinError, JoinWarning, flags_error, request_error, request_error_with_hint};
 use super::{Host, RunningServer};
 
 /// Names the kinds of data in a host's own store that joining would set aside, or returns `None` if it has none.
@@ -165,7 +165,7 @@ impl<'a> JoinAttempt<'a> {
         running: Option<&'a RunningServer>,
     ) -> Result<JoinAttempt<'a>> {
         let token = request.checked_token()?;
-        host.flags.check_for_joining().map_err(request_error)?;
+        host.flags.check_for_joining().map_err(flags_error)?;
         Ok(JoinAttempt {
             cluster: enroll::discover(&token).await?,
             environment_token: environment_token_id().unwrap_or_default(),

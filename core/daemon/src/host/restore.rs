@@ -22,7 +22,7 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::commands::CommitFn;
-use super::wording::{CommandError, RestoreError, request_error};
+use super::wording::{CommandError, RestoreError, flags_error};
 use super::{Host, RunningServer};
 
 /// A member that needs longer to respond counts as down.
@@ -78,7 +78,7 @@ async fn check_startable(host: &Host, running: &RunningServer, restored: Option<
     if present.is_none() && !running.has_no_peers() {
         return Err(CommandError::RestoreInManualCluster.into());
     }
-    host.build_settings(restored.as_ref()).map_err(request_error)?;
+    host.build_settings(restored.as_ref()).map_err(flags_error)?;
 
     // Check that the restored member's ports are free, by binding them briefly. Skip that if the running member holds
     // the same ports.

@@ -9,7 +9,9 @@ use std::net::{IpAddr, SocketAddr};
 use cfgstore_client::join_token::VARIABLE as TOKEN_VARIABLE;
 use cfgstore_client::{Error, ErrorKind, Message, cause};
 use cfgstore_join::{Node, Token, enroll};
+use cfgstore_server_base::start_error::StartError;
 
+use crate::flags::Flags;
 use crate::rejection::Rejected;
 
 /// Returns the error for a request that this host does not carry out.
@@ -20,6 +22,11 @@ pub(super) fn request_error(message: impl ToString) -> Error {
 /// Like [`request_error`], for a message with a separate hint.
 pub(super) fn request_error_with_hint(message: Message) -> Error {
     Error::new(ErrorKind::InvalidArgument, message)
+}
+
+/// Returns the error for a request that the server's flags do not allow.
+pub(super) fn flags_error(error: StartError) -> Error {
+    request_error_with_hint(Message::ending_in(&error, Flags::MANUAL_FLAG_HINT))
 }
 
 /// Why a machine does not follow a join token.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::page::{Page, PageHeader, take_u32, take_u64};
 use super::{FLAG_META, MAGIC, META_CHECKSUM, PAGE_HEADER_BYTES, VERSION};
-use crate::error::SnapshotError;
+use crate::error::{COMPRESSED, SnapshotError};
 
 /// Supported page sizes, as powers of two. Each is tried as the offset of the second meta page.
 const PAGE_SIZES: std::ops::RangeInclusive<u32> = 9..=16;
@@ -43,7 +43,7 @@ impl Meta {
         let [root, _sequence, _freelist, pages, transaction, checksum] =
             std::array::from_fn(|_| take_u64(&mut rest));
         if bytes.starts_with(b"\x1f\x8b") {
-            Err("it is compressed; unpack it, or use `cfgctl backup restore` for an automatic backup")
+            Err(COMPRESSED)
         } else if magic != MAGIC || PageHeader::decode(&header).flags & FLAG_META == 0 {
             Err("it does not begin with a bbolt meta page")
         } else if version != VERSION {
