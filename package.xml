@@ -42,6 +42,7 @@
    <file name="core/backup/src/lib.rs" role="src"/>
    <file name="core/backup/src/merge/mod.rs" role="src"/>
    <file name="core/backup/src/merge/permissions.rs" role="src"/>
+   <file name="core/backup/src/merge/protections.rs" role="src"/>
    <file name="core/backup/src/merge/records.rs" role="src"/>
    <file name="core/backup/src/merge/redactions.rs" role="src"/>
    <file name="core/backup/src/merge/users.rs" role="src"/>
@@ -51,6 +52,7 @@
    <file name="core/backup/src/sealed/mod.rs" role="src"/>
    <file name="core/backup/src/sealed/scratch.rs" role="src"/>
    <file name="core/backup/src/sealed/wrapper.rs" role="src"/>
+   <file name="core/backup/src/substitute.rs" role="src"/>
    <file name="core/backup/src/wording.rs" role="src"/>
    <file name="core/cli/Cargo.toml" role="src"/>
    <file name="core/cli/src/arguments.rs" role="src"/>
