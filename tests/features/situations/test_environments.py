@@ -78,7 +78,7 @@ class Environments(situations.Row):
         self.assert_works(site)
 
     def test_restore(self):
-        """Running hosts keep their newer secrets until you choose. The members need their master key or the recovery key."""
+        """Hosts keep their newer secrets until you choose. The members need their master key or the recovery key."""
         site = self.shop(members=1, agents=1)
         backup = site.backup()
         site.ctl("env", "rotate", ENV)

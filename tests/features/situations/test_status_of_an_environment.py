@@ -63,7 +63,7 @@ class StatusOfAnEnvironment(situations.Row):
 
     @pytest.mark.long
     def test_restore(self):
-        """A host with newer values is outdated. Once you accept the backup's, a process that has those is current again."""
+        """A host with newer values is outdated. Once you accept the backup's, a process that has those is current."""
         site = self.shop(members=1, agents=1)
         backup = site.backup()
         site.ctl("env", "set", PROD, "DB_HOST=db2")
