@@ -13,7 +13,7 @@ use cfgstore_replica::read_stored;
 use cfgstore_store::State;
 
 use crate::restore::invalid_argument;
-use crate::{Backup, Manifest, list_backups, parse_backup_path, sealed};
+use crate::{Backup, Manifest, default_dir, list_backups, parse_backup_path, sealed};
 
 /// Returns whether the file's name says that it is a snapshot, of which nobody expects a seal.
 pub fn is_named_as_snapshot(path: &Path) -> bool {
@@ -21,7 +21,7 @@ pub fn is_named_as_snapshot(path: &Path) -> bool {
 }
 
 /// Fails if the file at `path` is unsealed, but should be sealed. The evidence comes from its own content, from the
-/// backups beside it, and from the store in `data_dir`.
+/// backups beside it, and from the store in `data_dir` and its backups.
 pub fn refuse_substitute(
     manifest: &Manifest,
     loaded: &Loaded,
@@ -42,8 +42,12 @@ pub fn refuse_substitute(
     };
     // The name of a file and its content each claim a store and a time.
     let claims = Vec::from_iter(parse_backup_path(path.to_owned()).into_iter().chain([content]));
+    let mut folders = vec![std::path::absolute(path).unwrap_or_default().with_file_name("")];
+    folders.extend(data_dir.map(default_dir));
     let should_be_sealed = sealing_revision(&state).is_some()
-        || claims.iter().any(follows_sealed_backup)
+        || folders
+            .iter()
+            .any(|folder| has_earlier_sealed_backup(folder, &claims))
         || data_dir.is_some_and(|dir| was_sealing(dir, &claims, state.revision()));
     if !should_be_sealed {
         return Ok(());
@@ -64,13 +68,11 @@ pub(crate) fn sealing_revision(state: &State) -> Option<i64> {
     Some(record.create_revision())
 }
 
-/// Returns whether the file's folder has an earlier backup of the same store that is sealed.
-fn follows_sealed_backup(claim: &Backup) -> bool {
-    let file = std::path::absolute(&claim.file).unwrap_or_default();
-    let others = list_backups(&file.with_file_name("")).unwrap_or_default();
-    others.iter().any(|other| {
-        other.store == claim.store
-            && other.time_ms <= claim.time_ms
+/// Returns whether a folder has a sealed backup of a claimed store that is no later than the claimed time.
+fn has_earlier_sealed_backup(folder: &Path, claims: &[Backup]) -> bool {
+    list_backups(folder).unwrap_or_default().iter().any(|other| {
+        let follows = |claim: &Backup| other.store == claim.store && other.time_ms <= claim.time_ms;
+        claims.iter().any(follows)
             && File::open(&other.file).is_ok_and(|opened| sealed::is_sealed(&opened).unwrap_or(false))
     })
 }
