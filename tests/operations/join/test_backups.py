@@ -182,7 +182,8 @@ def test_a_stored_backup_of_a_cluster_is_restored(world: World) -> None:
 def test_a_rotation_takes_a_backup_and_an_older_one_tells_hosts_what_to_do(world: World) -> None:
     a = create(world.store())
     web = add_host(a, world.store())
-    old = a.ctl("backup", "create").strip()
+    # Beside the newer backups, its restore would keep their CA.
+    old = shutil.copy(a.ctl("backup", "create").strip(), world.dir)
     assert "take a backup" in a.ctl("cluster", "rotate-ca")
     authority = (a.dir / "cluster/clients.crt").read_text().splitlines()[1]
     eventually(lambda: newest_has(a, authority))

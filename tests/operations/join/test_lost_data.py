@@ -76,7 +76,7 @@ def test_no_way_leads_to_its_data_until_a_restore(world):
     assert NO_DATA in store.ctl("status") and NO_DATA in store.log()
     assert "cfgstore_backup_problems 1" in store.ctl("metrics")
     assert str(saved[0]) in store.ctl("backup", "list") and "Verified" in store.ctl("backup", "verify")
-    eventually(lambda: "was not restored" in agent.log())
+    eventually(lambda: "was not restored" in agent.try_ctl("status").stderr)
     assert agent.php(READ) == "1" and backups(store) == saved and not ran.exists()
 
     store.ctl("backup", "restore", "--yes")
