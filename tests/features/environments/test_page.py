@@ -35,6 +35,7 @@ def test_the_examples(world):
                 assert matches(re.sub(r"\S+T[\d:]+Z|uid=0", "…", output), printed), f"{line}\n{printed}"
         elif not heading.startswith(NOT_ON_THIS_HOST):
             # test_move.py has a second machine for the backup.
-            for line in re.sub(r"\|.*\n *ssh .*", ">backup.tar.gz", text).splitlines():
+            text = re.sub(r"\| ssh .*'", ">backup.tar.gz", text)
+            for line in re.sub(r"&& *(#.*)?\n", "&&", text).splitlines():
                 enter(line, check=True)
     assert "typed-password" in (world.dir / "shop/.env").read_text()
