@@ -163,7 +163,9 @@ fn a_guard_of_a_later_version_is_no_announcement_but_is_cleared_like_one() {
         success: vec![TxnOp::Put(put)],
         ..Txn::default()
     };
-    assert!(apply(&mut store, &Command::ServerTxn(txn)));
+    let changes = Vec::new();
+    let announcement = Command::AuthTxn(cfgstore_store::AuthTxn { txn, changes });
+    assert!(apply(&mut store, &announcement));
 
     let exposing = grant(PermissionKind::Read, "/", prefix_range_end(b"/"));
     let step = plan_role_change(&store.state(), ROLE, exposing).unwrap();
