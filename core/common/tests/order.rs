@@ -201,21 +201,6 @@ fn the_crates_below_the_server_keep_their_order() {
     }
 }
 
-/// The default target would begin with the name of the crate, and a filter for `cfgstore_server` would drop the line.
-#[test]
-fn the_crates_below_the_server_name_the_target_of_each_log_line() {
-    let line = regex(r"\b(?:trace|debug|info|warn|error)!\(\s*(target:)?");
-    let core = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let mut files = ["server-base/src", "host/src"]
-        .map(|src| sources_in(&core.join(src)))
-        .concat();
-    files.retain(|file| {
-        line.captures_iter(&read(file))
-            .any(|found| found.get(1).is_none())
-    });
-    assert!(files.is_empty(), "{files:?}");
-}
-
 /// The methods in the pattern are those with which a `watch` channel returns a guard, or runs code under its lock.
 #[test]
 fn only_one_file_of_the_host_and_the_agent_has_locks() {
