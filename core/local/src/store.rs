@@ -11,6 +11,7 @@
 mod caller;
 mod cursor;
 mod flags;
+mod held;
 mod journal;
 mod keys;
 mod layered;

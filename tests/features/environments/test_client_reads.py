@@ -43,6 +43,22 @@ def test_php_reads_variables_and_follows_their_rotation(world, host):
     assert php(f"$c->all('/{PROD}/')") == []
 
 
+def test_a_read_that_asks_a_replaced_store_keeps_the_variables_of_the_mirror(world, host):
+    replaced, lagging = declare(world.store()), world.dir / "lagging"
+    replaced.ctl("env", "set", PROD, "HOST=old", "GONE=1")
+    lagging.mkdir(0o700)
+    (lagging / "mirror").symlink_to((host.dir / "mirror").resolve())
+    (lagging / "cfgstore.sock").symlink_to(replaced.dir / "cfgstore.sock")
+    code = f"""
+config.get("/n")
+config.put("/n", 1)
+print(config["/n"], config.mirror_status().synced, config.get("{FOLDER}GONE"), config["{FOLDER}DSN"])
+print(*config.all("{FOLDER}H").values(), next(iter(config.watch_value("{FOLDER}HOST"))))
+"""
+    done = run(*python(code, address=f"unix://{lagging}/cfgstore.sock"), env=host.env())
+    assert done.stdout.split() == ["1", "False", "None", f"db1:{PASSWORD}", "db1", "db1"]
+
+
 def test_an_ordinary_document_may_look_like_a_template(host):
     host.ctl("put", "/shop/page", '{"$template":"home"}')
     assert host.php("echo cfgstore_get('/shop/page')['$template'];") == "home"

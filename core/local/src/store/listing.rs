@@ -192,7 +192,14 @@ impl Lookup<'_> {
     fn read_range_in_layer(&mut self, layer: &KeyPrefix, prefix: &[u8], limit: u32) -> Result<RangeResult> {
         let ask_server = |lookup: &mut Self| {
             range_without_variables(limit, |limit| {
-                lookup.ask_server(layer, prefix, |start| Range::prefix(start).limit(limit))
+                let mut found =
+                    lookup.ask_server(layer, prefix, |start| Range::prefix(start).limit(limit))?;
+                if let Some(held) = lookup.held_variables(layer, prefix, found.cluster_id)? {
+                    found.count = held.len() as i64;
+                    found.more = false;
+                    found.kvs = held;
+                }
+                Ok(found)
             })
         };
         let start = [layer.bytes(), prefix].concat();

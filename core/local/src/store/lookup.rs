@@ -314,7 +314,13 @@ impl<'a> Lookup<'a> {
         Ok(match self.entry_from_mirror(layer, key) {
             Some(Some(entry)) => Some(self.copy_entry(layer, &entry)?),
             Some(None) => None,
-            None => self.ask_server(layer, key, |key| Range::key(key))?.kvs.pop(),
+            None => {
+                let mut found = self.ask_server(layer, key, |key| Range::key(key))?;
+                match self.held_variables(layer, key, found.cluster_id)? {
+                    Some(held) => held.into_iter().find(|kv| kv.key == key),
+                    None => found.kvs.pop(),
+                }
+            }
         })
     }
 
