@@ -142,12 +142,19 @@ pub struct Present {
 }
 
 impl Present {
-    /// Searches the directories of `host`, and the folder of `file`, from which `backup` was loaded.
-    pub fn find(backup: &Loaded, file: &Path, host: &StoreOverview, masters: &MasterKeys) -> Result<Present> {
+    /// Searches the directories of `host`, and the folder of `file`, from which `backup` was loaded. `own_store` is
+    /// the store of `host`, if it has been read since that overview was made.
+    pub fn find(
+        backup: &Loaded,
+        file: &Path,
+        host: &StoreOverview,
+        own_store: Option<StoredMember>,
+        masters: &MasterKeys,
+    ) -> Result<Present> {
         let backup_state = backup.store.state();
         let origin = Origin::of(backup.source.cluster_id, &backup_state);
         let mut present = Present::default();
-        let own = present.read_own_store(host, origin)?;
+        let own = present.read_own_store(host, own_store, origin)?;
         let knows_all = own
             .as_ref()
             .is_some_and(|own| own.is_current && own.kinship == Kinship::Descendant);
@@ -172,14 +179,17 @@ impl Present {
         Ok(present)
     }
 
-    fn read_own_store(&mut self, host: &StoreOverview, backup: Origin<'_>) -> Result<Option<FoundStore>> {
+    fn read_own_store(
+        &mut self,
+        host: &StoreOverview,
+        known: Option<StoredMember>,
+        backup: Origin<'_>,
+    ) -> Result<Option<FoundStore>> {
         let is_running = host.cluster_id != 0;
-        let mut read = read_stored(&host.data_dir);
-        for _ in 1..READ_ATTEMPTS {
-            if is_running && read.is_err() {
-                read = read_stored(&host.data_dir);
-            }
-        }
+        let read = match known {
+            Some(member) => Ok(Some(member)),
+            None => read_own_member(host),
+        };
         if is_running && let Err(error) = &read {
             let message = cause!("cannot read the running store: {error}");
             return Err(invalid_argument(
@@ -372,7 +382,8 @@ impl Present {
             let later = Later {
                 base,
                 present: &store.state,
-                keeps_variables: keeps_variables && index + 1 == self.stores.len(),
+                is_newest: index + 1 == self.stores.len(),
+                keeps_variables,
                 is_cluster,
                 masters,
             };
@@ -390,6 +401,18 @@ impl Present {
         }
         kept
     }
+}
+
+/// Reads the store in the data directory of `host`.
+pub(crate) fn read_own_member(host: &StoreOverview) -> std::result::Result<Option<StoredMember>, OpenError> {
+    let is_running = host.cluster_id != 0;
+    let mut read = read_stored(&host.data_dir);
+    for _ in 1..READ_ATTEMPTS {
+        if is_running && read.is_err() {
+            read = read_stored(&host.data_dir);
+        }
+    }
+    read
 }
 
 /// Returns the folders in `set-aside/`, the last one first.

@@ -29,7 +29,7 @@ def until_followed(store, host):
     eventually(lambda: stores() == {cluster_id}, "the copies of the restored store")
 
 
-def lose_and_restore(member, backup):
+def lose_and_restore(member, backup, *options):
     """Deletes all that a cluster's only member has, and restores a backup there.
 
     The recovery key is beside the data directory. If it is missing, the member must run.
@@ -41,7 +41,7 @@ def lose_and_restore(member, backup):
     shutil.rmtree(member.dir)
     shutil.rmtree(f"{member.dir}-backups", ignore_errors=True)
     names = f"--name={member.name}", *placement(member)
-    member.start().ctl("backup", "restore", backup, "--recovery-key", key, *names)
+    member.start().ctl("backup", "restore", backup, "--recovery-key", key, *names, *options)
 
 
 def bring_back(host, writer):

@@ -146,7 +146,7 @@ def test_a_member_that_was_reverted_across_a_rotation_blames_itself(world):
     eventually(lambda: "tolerated now: 1" in c.ctl("cluster", "status"))
 
 
-def test_a_restore_names_what_it_loses_and_the_status_a_link_to_it(world):
+def test_a_restore_keeps_a_newer_environment_and_the_status_names_a_link_to_a_deleted_one(world):
     member, links = declare(create(world.store())), world.dir / "links"
     links.write_text(f"/srv/shop = {PROD}\n/srv/staging = {STAGING}\n")
     web = add_host(member, world.host("web", variables={"CFGSTORE_LINKS": str(links)}).start(), "--env", PROD)
@@ -154,8 +154,9 @@ def test_a_restore_names_what_it_loses_and_the_status_a_link_to_it(world):
     declare(member, STAGING).ctl("env", "grant", STAGING, "--host=web")
     add_host(member, world.store(name="late"))
     question = refusal(member, "backup", "restore", backup, "--variables=backup")
-    assert f"fail without them: {STAGING}\n" in question and "join again" not in question
+    assert "the backup lacks" not in question
     assert "machines that have joined: late" in member.ctl("backup", "restore", backup, "--yes", "--variables=backup")
+    member.ctl("env", "delete", STAGING, "--yes")
     problem = f"problem: the environment {STAGING} does not exist, but is linked on web"
     eventually(lambda: all(problem in it.try_ctl("cluster", "status").stdout for it in (member, web)))
     member.ctl("env", "create", STAGING)

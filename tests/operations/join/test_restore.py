@@ -64,8 +64,10 @@ def test_withdrawals_outlast_two_restores_and_a_host_that_has_joined_stays(world
         anna.ctl("get", "/shop/n", code=5)
         assert all(newcomer.try_ctl("join", ended).returncode for ended in (revoked, used))
 
-    assert "variables" not in restore(a, file, "--variables=backup")["kept"]
-    assert reveal(a) == PASSWORD and STAGING not in a.ctl("env", "list") and "anna" not in users(a)
+    kept = restore(a, file, "--variables=backup")["kept"]
+    assert f"DB_PASSWORD of {STAGING}" in kept["variables"] and f"DB_PASSWORD of {PROD}" not in kept["variables"]
+    assert reveal(a) == reveal(a, STAGING) == PASSWORD and "anna" not in users(a)
+    eventually(lambda: decrypt(late, envelope(a, STAGING)) == PASSWORD)
 
 
 def test_a_stopped_store_and_a_newer_backup_know_of_a_deletion(world):
@@ -124,7 +126,7 @@ def test_the_choice_of_old_variables_is_recorded_with_a_schema_and_without_an_en
     schema.write_text('{"type": "integer"}')
     a.ctl("schema", "bind", "/shop/n", schema)
     file = backup(a)
-    restore(declare(a), file, "--variables=backup")
+    restore(a, file, "--variables=backup")
     assert declare(a).ctl("get", "/_cfgstore/env/released") == "1\n"
 
 

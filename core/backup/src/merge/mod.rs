@@ -8,8 +8,9 @@
 //! - The *base*, from which the present state has developed. Usually that is the backup itself. But if the present
 //!   store was restored from an earlier backup, it has never had what came in between, and so has not deleted that.
 //!
-//! What the present state has removed from the base stays removed. What it has added goes, except for machines and
-//! encryption keys, and for variables if the user wants the current ones. Nothing here reads a file or a clock.
+//! What the present state has removed from the base stays removed. What it has added goes, except for machines,
+//! environments and encryption keys, and for variables if the user wants the current ones. Nothing here reads a file or
+//! a clock.
 
 mod permissions;
 mod protections;
@@ -84,6 +85,9 @@ pub(crate) struct Later<'a> {
     /// `None` if the present store has nothing to do with the backup's. Only its variables can be kept then.
     pub base: Option<&'a State>,
     pub present: &'a State,
+    /// Whether no later state is known. Only such a state gives any variables.
+    pub is_newest: bool,
+    /// Whether an environment that the backup has too keeps its present variables.
     pub keeps_variables: bool,
     /// Whether the restored store belongs to a cluster with join tokens.
     pub is_cluster: bool,
@@ -142,13 +146,13 @@ pub(crate) fn merge(store: &mut Store, later: &Later<'_>, time_unix_ms: i64, kep
         values: BTreeMap::new(),
     };
     let mut added_environments = Vec::<&Name>::new();
-    if later.keeps_variables {
-        added_environments.extend(
-            present
-                .environments()
-                .filter(|name| !backup.has_environment(name)),
-        );
-        variables::keep_current(present, later.masters, &mut writes, kept);
+    if later.is_newest {
+        // A site without any variables is down, so an environment that the backup lacks always stays.
+        let is_added = |name: &&Name| !backup.has_environment(name);
+        added_environments.extend(present.environments().filter(is_added));
+        let mut current = Vec::from_iter(present.environments());
+        current.retain(|name| later.keeps_variables || is_added(name));
+        variables::keep_current(&current, present, later.masters, &mut writes, kept);
     }
 
     let Some(base) = later.base else {

@@ -189,6 +189,7 @@ fn check(
     let later = Later {
         base: Some(&base),
         present: &present.state(),
+        is_newest: true,
         keeps_variables,
         is_cluster: false,
         masters,
@@ -253,7 +254,7 @@ const CASES: &[(&[&str], &[&str], &str)] = &[
     (&["put /a leaked"], &["del /a, redact /a"], "get /a = -, shows leaked = false"),
     (&["put /a leaked, put /a 1"], &["redact /a, put /a 2"], "get /a = 1, shows leaked = false"),
     (&["put /a leaked, put /_cfgstore/change/1/entries /a=leaked"], &["put /a 2, put /_cfgstore/change/1/entries /a=, redact /a"], "get /_cfgstore/change/1/entries = /a="),
-    (&[TEAM], &[BLOG], "get /blog/env/A = -, roles anna = shop"),
+    (&[TEAM], &[BLOG], "get /blog/env/A = \"1\", roles anna = reveal+shop"),
 ];
 
 /// The same for a restore with the current variables.

@@ -13,11 +13,21 @@ use cfgstore_store::{DECLARED_PREFIX, State};
 use super::{Kept, KeptChange, Sides, Writes, value_of};
 use crate::join_records::records_below;
 
-/// Names the variables that the present environments would gain, lose or change by returning to the backup. An
-/// environment that only the backup has displaces nothing.
+/// Names the variables about which the user has a choice. An environment that only one side has stays in any case.
 pub(crate) fn differences(backup: &State, present: &State, masters: &MasterKeys) -> Vec<String> {
+    let shared = Vec::from_iter(present.environments().filter(|name| backup.has_environment(name)));
+    differences_in(&shared, backup, present, masters)
+}
+
+/// Names the variables that these environments would gain, lose or change by returning to the backup.
+fn differences_in(
+    environments: &[&Name],
+    backup: &State,
+    present: &State,
+    masters: &MasterKeys,
+) -> Vec<String> {
     let mut names = Vec::new();
-    for environment in present.environments() {
+    for &environment in environments {
         let keys_of = |state: &State| {
             let key = format!("{DATA_KEYS_PREFIX}{environment}");
             masters.data_keys(key.as_bytes(), value_of(state, key.as_bytes())?)
@@ -43,13 +53,19 @@ fn open(state: &State, key: &[u8], keys: Option<&Keyring>) -> Option<Text> {
     Stored::parse(value_of(state, key)?).ok()?.open(key, keys).ok()
 }
 
-/// Gives each present environment its present variables, with their descriptions and the record of their import.
-pub(super) fn keep_current(present: &State, masters: &MasterKeys, writes: &mut Writes<'_>, kept: &mut Kept) {
+/// Gives these environments their present variables, with their descriptions and the record of their import.
+pub(super) fn keep_current(
+    environments: &[&Name],
+    present: &State,
+    masters: &MasterKeys,
+    writes: &mut Writes<'_>,
+    kept: &mut Kept,
+) {
     let backup = writes.backup;
-    for name in differences(backup, present, masters) {
+    for name in differences_in(environments, backup, present, masters) {
         kept.add(KeptChange::Variables, name);
     }
-    for environment in present.environments() {
+    for &environment in environments {
         let folder = environment.folder();
         let old = records_below(backup, folder.as_bytes());
         let new = records_below(present, folder.as_bytes());

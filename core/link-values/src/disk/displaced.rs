@@ -166,7 +166,10 @@ impl DiskCopy {
         if declaration.is_some() && has_keys && unreadable.is_empty() {
             self.stands_in = None;
         }
-        if unreadable.is_empty() && (store.is_released("") || store.is_released(&folder)) {
+        // A restore that has asked for the backup's variables says nothing about an environment that the backup lacks.
+        let is_from_backup = declaration.is_some() && !store.is_written("");
+        let is_chosen = store.is_released(&folder) || (is_from_backup && store.is_released(""));
+        if unreadable.is_empty() && is_chosen {
             self.missing = differing;
             self.release();
             return Ok(!stood_in || !self.missing.is_empty());

@@ -94,7 +94,16 @@ fn a_copy_stands_in_until_the_host_can_use_the_store() {
     assert_eq!(outcome("A=2", &keyless, &[]), "whole: A=2");
     assert_eq!(outcome("A=2", &keyless, &[("", 6)]), "whole: A=2");
     assert_eq!(outcome("A=2", &absent, &[]), "whole: A=2");
-    assert_eq!(outcome("A=2", &absent, &[("", 6)]), "released: A=2");
+    assert_eq!(outcome("A=2", &absent, &[("", 6)]), "whole: A=2");
+    assert_eq!(
+        outcome("A=2", &absent, &[("/shop/prod/env/", 6)]),
+        "released: A=2"
+    );
+
+    // Somebody has created the environment again, and has not written all variables yet.
+    let mut created = copy_of("B:=1");
+    created.mod_revisions.insert(created.environment.folder(), 20);
+    assert_eq!(outcome("A=2", &created, &[("", 6)]), "holds A: A=2 B=1");
 }
 
 #[test]
