@@ -9,6 +9,7 @@ mod descriptions;
 mod environments;
 mod fields;
 mod history;
+mod hold_records;
 pub(crate) mod hosts;
 pub(crate) mod invitations;
 pub(crate) mod join;

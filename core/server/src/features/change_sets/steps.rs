@@ -28,7 +28,7 @@ use super::view::ChangeSetView;
 use super::wording::StepError;
 use super::{PlannedStep, period, records, timeline};
 use crate::context::{Context, PUT_COST_BYTES};
-use crate::features::{applied_files, history};
+use crate::features::{applied_files, history, hold_records};
 
 const MAX_COMMENT_BYTES: usize = 1_024;
 /// The history quotes this much of a description or a reason, because its comments are lines of at most 1,024 bytes.
@@ -431,6 +431,8 @@ fn publication_command(view: &ChangeSetView<'_>, mut txn: Txn, emergency: bool) 
     let written = Forecast::of(view.state).differences_to_write(&view.set, &view.differences);
     txn.success.extend(write_ops(&written));
     txn.success.extend(file_ops(view));
+    txn.success
+        .extend(hold_records::release_deleted(view.state, &written));
     Ok(Command::Publish(Publication {
         txn,
         consent: Box::new(consent),

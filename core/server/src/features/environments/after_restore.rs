@@ -1,21 +1,12 @@
-//! Tells the hosts of a restored store when to stop serving the variables that they have held on to since the restore.
-//!
-//! A host notices by itself that a variable has been written. Everything else needs a record, because the host may be
-//! switched off at the time: a deletion, the acceptance of the backup's values, and a revocation.
+//! Lets a write or a choice end the hold that the hosts of a restored store have on their newer variables.
 
-use bytes::Bytes;
 use cfgstore_client::environment::Name;
-use cfgstore_host::host::applied_rights::VERSION_KEY;
 use cfgstore_server_base::errors;
-use cfgstore_store::{
-    Caller, Command, KeyRange, Put, State, Txn, TxnOp, prefix_range_end, release_variables,
-};
+use cfgstore_store::{Caller, Command, KeyRange, State, Txn, prefix_range_end, release_variables};
 use tonic::Status;
 
 use crate::auth;
-
-/// Each agent gets the records with its permissions, so their number is limited.
-const MAX_RECORDS: usize = 4_000;
+use crate::features::hold_records::with_signal;
 
 /// Returns whether a host may hold on to a variable, although the store has it. That ends with any write, so a write of
 /// the same value must not be skipped.
@@ -27,28 +18,6 @@ pub(super) fn may_be_held(state: &State, environment: &Name, key: &[u8]) -> bool
         *revision > backup.revision && (scope.is_empty() || *scope == environment.folder())
     };
     record.mod_revision() <= backup.revision && !state.released_variables().iter().any(is_accepted)
-}
-
-/// Returns the writes that release `scopes`, which are the keys of deleted variables or the folders of environments. It
-/// returns none for a store that was never restored.
-pub(super) fn release<'a>(state: &State, scopes: impl Iterator<Item = &'a str>) -> Vec<TxnOp> {
-    if state.ancestors().is_empty() {
-        return Vec::new();
-    }
-    let room = MAX_RECORDS.saturating_sub(state.released_variables().len());
-    with_signal(scopes.take(room).map(release_variables).collect())
-}
-
-/// Adds the write that makes the members send the records to their hosts.
-pub(crate) fn with_signal(mut records: Vec<TxnOp>) -> Vec<TxnOp> {
-    if !records.is_empty() {
-        let version = Put::new(
-            Bytes::from_static(VERSION_KEY.as_bytes()),
-            Bytes::from_static(b"1"),
-        );
-        records.push(TxnOp::Put(version));
-    }
-    records
 }
 
 /// Returns the command that gives an environment's stored variables to all hosts, or `None` if the store was never

@@ -19,10 +19,10 @@ use cfgstore_store::{
 use tonic::{Code, Status};
 
 use super::wording::DeclarationError;
-use super::{after_restore, import, visible_environments};
+use super::{import, visible_environments};
 use crate::context::variables::allowed_reserved_names;
 use crate::features::change_sets::records::{self, put_or_delete, require_unwritten};
-use crate::features::descriptions;
+use crate::features::{descriptions, hold_records};
 
 const MAX_ENVIRONMENTS: usize = 1_000;
 const MAX_ALLOWED_NAMES: usize = 64;
@@ -139,10 +139,7 @@ pub fn delete_command(state: &State, caller: &Caller, environment: &Name) -> Res
     // A write without a value is a deletion.
     let mut writes = Vec::from_iter(keys.into_iter().map(|key| put_or_delete(key, None)));
     writes.push(descriptions::delete_below(environment.folder().as_bytes()));
-    writes.extend(after_restore::release(
-        state,
-        [&*environment.folder()].into_iter(),
-    ));
+    writes.extend(hold_records::release(state, [&*environment.folder()].into_iter()));
     guarded_command(state, environment, writes)
 }
 

@@ -9,7 +9,7 @@
 //!
 //! Planning and decryption can take long, so they run on `short_work`, a pool of worker threads.
 
-pub(super) mod after_restore;
+mod after_restore;
 mod declaration;
 mod examine;
 pub(super) mod exported;

@@ -33,6 +33,7 @@ use crate::context::{Context, PUT_COST_BYTES};
 use crate::features::change_sets::forecast::Forecast;
 use crate::features::change_sets::proposal::{ChangeSetDraft, check_description};
 use crate::features::change_sets::{self, records};
+use crate::features::hold_records;
 use crate::secrets::MissingKeys;
 
 /// The writes that one request would make, and their preconditions.
@@ -499,7 +500,7 @@ impl VariablesPlan {
                 keys.push(key);
             }
         }
-        self.releases = after_restore::release(state, keys.iter().map(String::as_str));
+        self.releases = hold_records::release(state, keys.iter().map(String::as_str));
         Ok(())
     }
 

@@ -26,6 +26,7 @@ use super::wording::ReleaseError;
 use crate::context::PUT_COST_BYTES;
 use crate::features::change_sets::view::ChangeSetView;
 use crate::features::change_sets::{PlannedStep, confidential, period, records, steps};
+use crate::features::hold_records;
 
 /// A release with this many recorded steps can no longer be paused, which bounds its record. It can still advance and
 /// end.
@@ -187,6 +188,7 @@ impl ReleasePlanner<'_> {
             .delete_release_keys()
             .chain(steps::write_ops(&view.differences))
             .chain(steps::file_ops(view))
+            .chain(hold_records::release_deleted(view.state, &view.differences))
             .collect();
         let mut planned = self.plan_step(Kind::Published, reason, release, compare, writes);
         planned.cost_bytes += steps::cost_of_values(view);

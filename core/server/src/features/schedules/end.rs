@@ -16,6 +16,7 @@ use super::wording::{self, ScheduleError};
 use crate::context::PUT_COST_BYTES;
 use crate::features::change_sets::view::ChangeSetView;
 use crate::features::change_sets::{PlannedStep, period, records, steps};
+use crate::features::hold_records;
 
 /// At most this many delays in a row are noted, in case a start or an end stays blocked for changing reasons.
 const MAX_REPORTED_DELAYS: usize = 10;
@@ -62,6 +63,8 @@ pub fn plan_end(view: &mut ChangeSetView<'_>) -> Result<PlannedStep, Status> {
     txn.compare
         .push(records::require_unwritten(PROTECT_PREFIX, state));
     txn.success.extend(steps::write_ops(&view.differences));
+    txn.success
+        .extend(hold_records::release_deleted(state, &view.differences));
 
     Ok(PlannedStep {
         cost_bytes: PUT_COST_BYTES + set.encoded_len() + steps::cost_of_values(view),

@@ -17,7 +17,7 @@ use super::keys::{MAX_DATA_KEYS, append_line, commit_key_records, contention_err
 use super::master::MAX_BATCH_BYTES;
 use super::wording::KeyError;
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
-use crate::features::environments::after_restore::with_signal;
+use crate::features::hold_records::with_signal;
 use crate::secrets::grants::Grant;
 use crate::secrets::{
     current_master_key_check, data_keys_key, decrypts_newest_data_key, key_record, locked_error,
