@@ -27,7 +27,7 @@ class Site:
         self.store = create(self.users.store())
         self.host = self.users.store()
         steps = {
-            "environment": lambda: declare(self.store).ctl("env", "set", PROD, "OLD=1", "SIZE=1"),
+            "environment": lambda: declare(self.store).ctl("env", "set", PROD, "OLD=1", "REVIEWED=1", "SIZE=1"),
             "host": lambda: add_host(self.store, self.host, "--prefix=/blog/"),
             "grant": self.grant,
         }
@@ -90,6 +90,7 @@ def test_no_request_sees_the_backup_and_the_command_of_the_status_stores_the_val
         assert "rotated" not in finding and f"env set {PROD} --variables=backup" in finding
         assert site.variables() == before and site.run() == "rotated"
         assert "rotated" in site.host.ctl("env", "export", PROD)
+        assert site.host.ctl("env", "get", PROD, "DB_PASSWORD") == "rotated\n"
         assert site.host.php(f'echo cfgstore_get("/{PROD}/env/URL");') == "db:rotated"
         assert "DB_PASSWORD, OLD, URL" in site.host.try_ctl("doctor").stdout
         assert "newer ones" in refusal(site.store, "env", "export", PROD, "--outage-copy")
@@ -103,10 +104,12 @@ def test_no_request_sees_the_backup_and_the_command_of_the_status_stores_the_val
 
 def test_the_hold_outlasts_reboots_and_restores_and_ends_for_each_written_name(world):
     site = Site(world)
-    change(site.store, site.host, "SIZE=2", "ADDED=1", "OLD=2")
+    change(site.store, site.host, "SIZE=2", "ADDED=1", "OLD=2", "REVIEWED=2")
     switch_off(site.host)
     site.restore()
     site.store.ctl("env", "unset", PROD, "OLD")
+    proposed = site.store.ctl("env", "unset", PROD, "REVIEWED", "--propose", "--comment=Unused", "--json")
+    site.store.ctl("change", "publish", str(json.loads(proposed)["change_set"]))
     site.host.start()
     until_held(site.store, "for ADDED, DB_PASSWORD, SIZE;")
     until_followed(site.store, site.host)
@@ -119,10 +122,10 @@ def test_the_hold_outlasts_reboots_and_restores_and_ends_for_each_written_name(w
     refusal(site.store, "env", "revoke", "shop/prdo", f"--host={site.host.name}")
     site.store.ctl("env", "unset", PROD, "ADDED")
     until_held(site.store, "for DB_PASSWORD;")
-    assert site.variables()["SIZE"] == "1" and not {"ADDED", "OLD"} & set(site.variables())
+    assert site.variables()["SIZE"] == "1" and not {"ADDED", "OLD", "REVIEWED"} & set(site.variables())
 
     site.restore()
-    until_held(site.store, "for DB_PASSWORD, OLD;")
+    until_held(site.store, "for DB_PASSWORD, OLD, REVIEWED;")
     assert site.password() == "rotated"
     watch = "env", "run", PROD, "--watch", "--", "sh", "-c", "echo $DB_PASSWORD; exec sleep 600"
     worker = world.spawn(site.host.build / "cfgctl", "--no-start", *watch, env=site.host.env())
@@ -162,7 +165,8 @@ def test_a_host_that_joins_again_holds_on_to_its_values(world, lacks):
 
 
 @pytest.mark.long
-def test_a_site_outlasts_a_backup_without_its_environment(world):
+@pytest.mark.parametrize("options", [(), ("--variables=backup",)])
+def test_a_site_outlasts_a_backup_without_its_environment(world, options):
     users = Users(world)
     store = create(users.store())
     host = add_host(store, users.store())
@@ -171,7 +175,7 @@ def test_a_site_outlasts_a_backup_without_its_environment(world):
     users.link(host, PROD, "--unix-user", SHOP)
     change(store, host, "DB_PASSWORD=rotated")
 
-    lose_and_restore(store, backup)
+    lose_and_restore(store, backup, *options)
     until_followed(store, host)
     assert users.password(host, SHOP) == users.password(switch_off(host).start(), SHOP) == "rotated"
     assert "--before-restore" in refusal(store, "env", "status", PROD)

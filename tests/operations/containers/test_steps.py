@@ -127,6 +127,7 @@ def test_kubernetes_restores_a_rotated_password(world, engine):
     eventually(lambda: "--variables=backup" in cluster.shell.run("ctl env status shop/prod 2>&1 || true"))
     assert web.page() == NEWEST
     assert cluster.shell.run("ctl env export shop/prod --outage-copy || echo refused").endswith("refused\n")
+    cluster.replace("shop-worker").container.until("other hosts have newer ones")
     paste(cluster, [choose, check])
     assert "shop2" in secret.read_text() and web.page() == NEWEST
     assert run_job(shop, web) == NEWEST

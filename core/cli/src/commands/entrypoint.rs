@@ -22,6 +22,7 @@ mod reader;
 mod server;
 
 mod cluster_wait;
+mod hold_wait;
 mod settings;
 mod signals;
 

@@ -1,7 +1,10 @@
 //! Finds the hosts that keep a copy of the store's keys, and describes how current each one is.
 
-use cfgstore_client::fleet::{Fleet, Host};
+use cfgstore_client::environment::Name;
+use cfgstore_client::fleet::{Fleet, Host, environment_status};
 use cfgstore_client::{Client, ErrorKind, Range};
+use cfgstore_join::pb::EnvironmentStatusRequest;
+use cfgstore_link_values::wording::DISPLACED;
 use cfgstore_vocabulary::HostState;
 use serde_json::json;
 
@@ -15,6 +18,17 @@ pub async fn discover_hosts(client: &Client, keys: &Range) -> Result<Fleet, Fail
             ErrorKind::Unsupported => Failure::from(error).explained("etcd does not track hosts"),
             _ => error.into(),
         })
+}
+
+/// Returns whether any host holds on to variables of an environment. It is `false` for a caller who may not ask.
+pub async fn is_held_anywhere(client: &Client, environment: &Name) -> bool {
+    let request = EnvironmentStatusRequest {
+        environment: environment.to_string(),
+        ..Default::default()
+    };
+    let status = environment_status(client, &request).await.unwrap_or_default();
+    let mut findings = status.hosts.iter().flat_map(|host| &host.findings);
+    findings.any(|finding| finding.cause == DISPLACED)
 }
 
 /// Returns a host's state with respect to `revision`. `host.state` is the cluster's verdict, or `None` if it gave none,

@@ -15,6 +15,7 @@ use cfgstore_os::service_links;
 
 use super::directory::ContainerDirectory;
 use super::environment::Variables;
+use super::hold_wait::HoldWait;
 use super::outage_copy::OutageCopy;
 use super::processes::Processes;
 use super::reader::VariableReader;
@@ -54,14 +55,17 @@ impl Application<'_> {
     pub fn run(&mut self, processes: &mut Processes, output: &Output) -> Result<ExitCode, Failure> {
         let command_line = &self.arguments.command;
         let timeout = time::seconds(self.arguments.start_timeout);
+        let mut hold_wait = HoldWait::default();
         loop {
             let values = start::wait_for_variables(
                 processes,
                 &self.store,
                 &self.reader,
                 self.outage_copy.as_mut(),
+                &mut hold_wait,
                 timeout,
             )?;
+            hold_wait.end();
             start::warn_of_unused_grant(&self.store);
             self.php_settings.record_start(&values);
             // Make `watch_variables` read the variables at least once.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cfgstore_client::blocking::{Client, Mode};
-use cfgstore_client::environment::{Name, Stored};
+use cfgstore_client::environment::{Declaration, Name, Stored};
 use cfgstore_client::{Address, AgentStatus, Error, ErrorKind, Options, cause};
 use cfgstore_link_values::Fingerprint;
 use cfgstore_links::ProcessEnv;
@@ -16,6 +16,7 @@ use cfgstore_local::environment::{self as local, environment_entries};
 use cfgstore_mirror::Snapshot;
 
 use super::environment::Variables;
+use crate::steps::hosts::is_held_anywhere;
 
 /// How long a new agent's answers may still change, as it reaches a slow cluster and gets its permissions.
 pub const AGENT_SETTLE_TIME: Duration = Duration::from_secs(2);
@@ -120,6 +121,21 @@ impl VariableReader {
     pub fn is_access_revoked(&self) -> bool {
         self.snapshot()
             .is_some_and(|snapshot| snapshot.ranges().is_empty())
+    }
+
+    /// Returns whether other hosts hold on to variables from before a restore, and this container has none to hold.
+    pub fn is_held_only_elsewhere(&self, name: &Name) -> bool {
+        let declaration = self.snapshot().and_then(|snapshot| {
+            let entry = snapshot.get(name.folder().as_bytes()).ok()??;
+            Declaration::parse(entry.value)
+        });
+        if declaration.is_some_and(|declaration| declaration.held.is_some()) {
+            return false;
+        }
+        let is_held = self
+            .client
+            .run(async |client| Ok(is_held_anywhere(&client, name).await));
+        is_held.unwrap_or(false)
     }
 
     /// Returns whether the stored variables differ from those at the last call, and remembers them for the next. The

@@ -13,6 +13,7 @@ use cfgstore_link_values::disk::source::{
 };
 
 use super::cluster_wait::ClusterWait;
+use super::hold_wait::HoldWait;
 use super::outage_copy::OutageCopy;
 use super::processes::Processes;
 use super::reader::{AGENT_SETTLE_TIME, CommandValues, VariableReader};
@@ -40,6 +41,7 @@ pub fn wait_for_variables(
     store: &ContainerStore,
     reader: &VariableReader,
     mut copy: Option<&mut OutageCopy>,
+    hold_wait: &mut HoldWait,
     timeout: Duration,
 ) -> Result<CommandValues, Failure> {
     let started_at = Instant::now();
@@ -82,6 +84,10 @@ pub fn wait_for_variables(
         let is_connected = read.as_ref().is_some_and(|read| read.is_connected);
         let error = read.as_ref().and_then(|read| read.values.as_ref().err());
         if is_connected && error.is_some() && !is_settled {
+            continue;
+        }
+        let has_cluster_values = is_connected && error.is_none() && !store.is_standalone;
+        if has_cluster_values && hold_wait.should_wait(reader, has_timed_out)? {
             continue;
         }
         let chosen_copy = copy

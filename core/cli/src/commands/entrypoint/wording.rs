@@ -27,6 +27,8 @@ pub enum Notice<'a> {
     OldPhpSettings { environment: &'a Name, names: &'a str },
     /// The cluster answers, but was restored without its recovery key.
     ClusterLacksKeys,
+    /// Other hosts hold on to newer variables than the restored store has.
+    WaitsForChoice { environment: &'a Name },
     /// A queue worker has left to take changed variables, and nobody starts it again.
     WorkerNotRestarted,
     /// Restarts were asked for, but the command was none of the known workers.
@@ -85,6 +87,10 @@ impl fmt::Display for Notice<'_> {
             Notice::ClusterLacksKeys => f.write_str(
                 "warning: the cluster has no keys for the secrets; after a restore, run `cfgctl env \
                  unlock FILE` on a member",
+            ),
+            Notice::WaitsForChoice { environment } => write!(
+                f,
+                "waiting: the store has a backup's values of {environment}, and other hosts have newer ones"
             ),
             Notice::WorkerNotRestarted => f.write_str(
                 "warning: the container ends, because its worker has left for a change; set \
@@ -188,6 +194,10 @@ pub enum StartError<'a> {
         other_user_hint: Option<&'a str>,
         is_standalone: bool,
     },
+    /// Nobody has chosen between a restored backup's variables and the newer ones of other hosts.
+    HeldElsewhere {
+        environment: &'a Name,
+    },
     GroupWithoutCluster,
     TokenAndEndpoints,
     NotHostToken,
@@ -204,6 +214,14 @@ impl From<StartError<'_>> for Failure {
                     options.join(" ")
                 );
                 Failure::invalid(cause!("{ENVIRONMENT_VARIABLE} {problem}").hint(hint))
+            }
+            StartError::HeldElsewhere { environment } => {
+                let message = cause!(
+                    "the container does not start, because the store has a backup's values of {environment}, and other hosts have newer ones"
+                );
+                Failure::invalid(message.hint(format!(
+                    "`cfgctl env status {environment}` names those hosts, and the commands that choose the values"
+                )))
             }
             StartError::AppEnvConflict { name, because } => {
                 let message =

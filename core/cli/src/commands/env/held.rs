@@ -3,11 +3,9 @@
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::environments::WriteVariablesRequest;
-use cfgstore_client::fleet::environment_status;
 use cfgstore_client::{Client, Error, ErrorKind, Range, cause};
-use cfgstore_join::pb::EnvironmentStatusRequest;
 use cfgstore_link_values::Fingerprint;
-use cfgstore_link_values::wording::{DISPLACED, displaced_advice};
+use cfgstore_link_values::wording::displaced_advice;
 use cfgstore_local::environment::{EnvironmentCopy, Variables};
 use cfgstore_local::{MinRevision, Source};
 use cfgstore_proto::etcdserverpb::RangeRequest;
@@ -16,6 +14,7 @@ use cfgstore_site::host_server::with_host_copy;
 use crate::arguments::env::Writing;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::steps::hosts::is_held_anywhere;
 use crate::steps::wait::{Waiter, report_written};
 
 /// Returns this host's variables without its overrides, if the store would give older ones because of a restore.
@@ -74,17 +73,6 @@ fn read_published(client: &Client, environment: &Name, bound: MinRevision) -> Op
         Some((variables.ok()?, cluster_id))
     };
     with_host_copy(client.options().clone(), read)?
-}
-
-/// Returns whether any host holds on to variables of an environment. It is `false` for a caller who may not ask.
-pub async fn is_held_anywhere(client: &Client, environment: &Name) -> bool {
-    let request = EnvironmentStatusRequest {
-        environment: environment.to_string(),
-        ..Default::default()
-    };
-    let status = environment_status(client, &request).await.unwrap_or_default();
-    let mut findings = status.hosts.iter().flat_map(|host| &host.findings);
-    findings.any(|finding| finding.cause == DISPLACED)
 }
 
 /// Fails if an exported copy would have older values than some host.

@@ -31,6 +31,7 @@ use crate::output::Output;
 use crate::question::{is_interactive, require_confirmation};
 use crate::security;
 use crate::steps::check::{self, ok_unless_outage};
+use crate::steps::hosts::is_held_anywhere;
 use crate::steps::siblings;
 
 pub async fn run(client: &Client, command: VariablesCommand, output: &mut Output) -> Result<(), Failure> {
@@ -209,7 +210,15 @@ async fn get_variable(
     revision: i64,
     from_host_copy: bool,
 ) -> Result<String, Error> {
-    let variables = EncryptedVariables::read(client, environment, revision, from_host_copy).await?;
+    let variables = if revision == 0
+        && !from_host_copy
+        && let Some(held) = held::read_held(client, environment).await
+    {
+        Warning::HeldHere { environment }.print();
+        EncryptedVariables::from_local(client, environment, held)
+    } else {
+        EncryptedVariables::read(client, environment, revision, from_host_copy).await?
+    };
     let stored = &variables.stored;
     // Only this variable and the targets of its references are decrypted.
     let mut needed = needed_for(name, stored);
@@ -390,7 +399,7 @@ async fn unset_variables(
             .iter()
             .try_for_each(|name| check_variable_exists(name, environment, &stored));
         // After a restore, a host may have a variable that the store lacks.
-        if checked.is_err() && !held::is_held_anywhere(client, environment).await {
+        if checked.is_err() && !is_held_anywhere(client, environment).await {
             checked?;
         }
     }

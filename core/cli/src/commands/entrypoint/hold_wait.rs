@@ -1,0 +1,50 @@
+//! Keeps a container from starting with a restored backup's variables while other hosts hold on to newer ones.
+//!
+//! A container without a volume has nothing to hold. It would get a password that no longer works, and a rollout would
+//! replace the last containers that have the right one.
+
+use std::time::{Duration, Instant};
+
+use super::reader::VariableReader;
+use super::wording::{Notice, StartError};
+use crate::failure::Failure;
+
+/// Each check makes a member go through the reports of all hosts.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub struct HoldWait {
+    /// When the cluster has last named a host with newer variables.
+    last_refusal: Option<Instant>,
+    has_ended: bool,
+}
+
+impl HoldWait {
+    /// Notes that the application has started. What another host holds must not keep its worker from restarting.
+    pub fn end(&mut self) {
+        self.has_ended = true;
+    }
+
+    /// Returns whether to wait for somebody to choose the variables. Fails instead once the start `has_timed_out`.
+    pub fn should_wait(&mut self, reader: &VariableReader, has_timed_out: bool) -> Result<bool, Failure> {
+        if self.has_ended {
+            return Ok(false);
+        }
+        let Some(environment) = &reader.name else {
+            return Ok(false);
+        };
+        if !has_timed_out && self.last_refusal.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
+            return Ok(true);
+        }
+        if !reader.is_held_only_elsewhere(environment) {
+            return Ok(false);
+        }
+        if has_timed_out {
+            return Err(StartError::HeldElsewhere { environment }.into());
+        }
+        if self.last_refusal.replace(Instant::now()).is_none() {
+            Notice::WaitsForChoice { environment }.log();
+        }
+        Ok(true)
+    }
+}
