@@ -5,24 +5,28 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX, SEALING_CHECK_KEY};
 use cfgstore_common::namespace::INVITE_PREFIX;
+use cfgstore_join::records::{TokenRecord, read_record};
 use cfgstore_store::{PROTECT_PREFIX, Secret, State};
 
-use crate::join_records::{self, AUTHORITIES, TOKENS, Token, records_below};
+use crate::join_records::{self, AUTHORITIES, TOKENS, is_ephemeral, machine_user, records_below};
 
-/// Returns a hash of who may do what, and of the redactions. Containers and CI jobs that come and go with a reusable
-/// token do not change it, and neither does the renewal of a certificate.
+/// Returns a hash of who may do what, of who is notified, and of the redactions. Containers and CI jobs that come and
+/// go with a reusable token do not change it, and neither does the renewal of a certificate.
+///
+/// Another build may compute another hash. That costs one more backup after an upgrade, because the stored hash is only
+/// compared with the present one to decide whether a backup is needed.
 pub fn access_hash(state: &State) -> u64 {
     let hasher = &mut DefaultHasher::new();
     let mut ephemeral_users = BTreeSet::new();
     for (record, identity) in join_records::identities(state) {
-        if identity.is_ephemeral() {
-            ephemeral_users.extend(identity.machine_user());
+        if is_ephemeral(&identity) {
+            ephemeral_users.extend(machine_user(&identity));
         } else {
             (record.key(), identity.token, identity.stage).hash(hasher);
         }
     }
     for record in join_records::folder(state, TOKENS) {
-        let token: Token = join_records::parse(record);
+        let token: TokenRecord = read_record(state, record.key()).unwrap_or_default();
         let uses_left = token.max_uses.map(|limit| limit.saturating_sub(token.uses));
         (record.key(), token.expires, uses_left).hash(hasher);
     }
@@ -33,7 +37,12 @@ pub fn access_hash(state: &State) -> u64 {
     }
 
     let auth = state.auth();
-    (auth.is_enabled(), state.last_redaction()).hash(hasher);
+    (
+        auth.is_enabled(),
+        state.last_redaction(),
+        notifications_hash(state),
+    )
+        .hash(hasher);
     for (name, user) in auth.users().filter(|(name, _)| !ephemeral_users.contains(*name)) {
         (name, user.password_hash.as_ref().map(Secret::expose), &user.roles).hash(hasher);
     }
@@ -42,6 +51,15 @@ pub fn access_hash(state: &State) -> u64 {
         for permission in role.permissions() {
             (permission.kind as u8, &permission.key, &permission.range_end).hash(hasher);
         }
+    }
+    hasher.finish()
+}
+
+/// Returns a hash of the notification rules, whose changes have no revision.
+pub fn notifications_hash(state: &State) -> u64 {
+    let hasher = &mut DefaultHasher::new();
+    for (name, notification) in state.notifications() {
+        (name, &notification.rule).hash(hasher);
     }
     hasher.finish()
 }

@@ -1,6 +1,7 @@
 """What `cfgctl env clean` removes, keeps and refuses."""
 
 import json
+import os
 
 import pytest
 from features.environments.keys import PROD, refusal
@@ -99,12 +100,20 @@ def test_a_backup_command_counts_once_it_has_succeeded(move):
     move.write({".env": f"DB_PASSWORD={PASSWORD}\n"}).plan("--no-check")
     host, command, remote = move.host, ("env", "clean", move.dir, "--yes"), move.world.dir / "remote"
     host.ctl("env", "recovery-key", move.world.dir / "recovery.key")
-    host.ctl("backup", "create")
+    file = host.ctl("backup", "create").strip()
     host.flags.append(f"--on-backup=cp -t {remote}")
     assert "another machine" in refusal(host.restart(), *command)
 
     remote.mkdir()
-    host.restart().ctl(*command)
+    os.truncate(file, 2000)
+    host.flags.append("--backup-interval=0")
+    host.restart()
+    eventually(lambda: "does not count" in host.try_ctl("cluster", "status").stdout)
+    assert "another machine" in refusal(host, *command)
+
+    host.ctl("backup", "create")
+    eventually(lambda: "does not count" not in host.try_ctl("cluster", "status").stdout)
+    host.ctl(*command)
     assert list(remote.iterdir()) and copy_findings(host) == []
 
 

@@ -10,11 +10,12 @@ use std::fs::{self, File};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use cfgstore_backup::{Backup, Manifest, VARIABLES_BACKUP_KIND, file_name, list_backups, open_file};
 use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX};
+use cfgstore_common::IgnorePoison;
 use cfgstore_etcd_snapshot::EtcdSnapshot;
 use cfgstore_join::IdentityFolder;
 use cfgstore_os::{StagedFile, now_unix_ms};
@@ -39,6 +40,8 @@ pub(super) struct BackupFiles {
     /// The highest revision that a confirmed backup is known to have. It is 0 after a start, until a backup has been
     /// read or written.
     pub saved_revision: Arc<AtomicI64>,
+    /// The backup that was read back last, and its revision.
+    pub last_verified: Arc<Mutex<Option<(PathBuf, i64)>>>,
 }
 
 impl BackupFiles {
@@ -112,9 +115,21 @@ impl BackupFiles {
     /// one of an empty store, which has revision 1.
     pub fn load_saved_revision(&self, newest: &Path) {
         if self.saved_revision.load(Ordering::Relaxed) == 0 {
-            let revision = self.verify_backup(newest).unwrap_or(1);
+            let revision = self.revision_of(newest).unwrap_or(1);
             self.saved_revision.fetch_max(revision, Ordering::Relaxed);
         }
+    }
+
+    /// Returns a backup's revision. It reads the file, unless that was the last one to be written or read.
+    pub fn revision_of(&self, file: &Path) -> io::Result<i64> {
+        if let Some((verified, revision)) = &*self.last_verified.lock().ignore_poison()
+            && verified == file
+        {
+            return Ok(*revision);
+        }
+        let revision = self.verify_backup(file)?;
+        *self.last_verified.lock().ignore_poison() = Some((file.to_owned(), revision));
+        Ok(revision)
     }
 
     /// Reads a backup back, and returns its revision.
@@ -193,8 +208,9 @@ impl BackupFiles {
         staged_file.file.sync_all()?;
 
         let older = self.list_backups()?;
-        self.verify_backup(staged_file.temporary_path())?;
+        let revision = self.verify_backup(staged_file.temporary_path())?;
         let file = self.dir.join(file_name(manifest.time_ms, &self.store_id(), kind));
+        *self.last_verified.lock().ignore_poison() = Some((file.clone(), revision));
         fs::rename(staged_file.temporary_path(), &file)?;
         // Some network file systems cannot sync a directory.
         let _ = dir.sync_all();

@@ -49,12 +49,13 @@ const MEMBERSHIP: &str = "membership";
 /// A backup of this kind was taken without a majority, so its data may be of any age.
 const UNCONFIRMED: &str = "unconfirmed";
 
-/// Changes with every write, and with every change of users and roles, which has no revision.
+/// Changes with every write, and with every change of users, roles and notification rules, which has no revision.
 #[derive(Clone, Copy, PartialEq)]
 struct StoreVersion {
     revision: i64,
     auth_revision: u64,
     is_auth_enabled: bool,
+    notifications_hash: u64,
 }
 
 /// The background tasks that take and copy one member's backups.
@@ -178,6 +179,7 @@ impl Backups {
                 keep,
                 hook,
                 saved_revision: Arc::default(),
+                last_verified: Arc::default(),
             },
             interval,
             state,
@@ -308,6 +310,7 @@ impl Backups {
             revision: state.revision(),
             auth_revision: state.auth().revision(),
             is_auth_enabled: state.auth().is_enabled(),
+            notifications_hash: cfgstore_backup::notifications_hash(&state),
         });
         let newest = backups.iter().find(|backup| backup.kind != UNCONFIRMED);
         self.state
@@ -414,9 +417,15 @@ impl Backups {
                 continue;
             };
 
-            // The revision is read first, because the hook may move the file away.
+            // The revision is read first, because the hook may move the file away. A backup that this member cannot read
+            // is copied all the same, because the recovery key may open it.
             let backup = file.clone();
-            let revision = self.run_blocking(move |files| files.verify_backup(&backup)).await;
+            let read = self
+                .run_blocking(move |files| Ok(files.revision_of(&backup)))
+                .await;
+            let revision = read.and_then(|revision| {
+                revision.map_err(|error| BackupProblem::CopyUnverified { error }.into_message())
+            });
             let mut words = Vec::from_iter(hook.split_whitespace().map(str::to_owned));
             words.push(file.display().to_string());
             let failure = run_for_error(&words, HOOK_TIMEOUT).await.err();
@@ -425,7 +434,11 @@ impl Backups {
             } else {
                 last_copied = file.clone();
                 delay = POLL_INTERVAL;
-                self.set_problem("copy", self.record_copy(revision.unwrap_or(0)).await.err());
+                let recorded = match revision {
+                    Ok(revision) => self.record_copy(revision).await,
+                    Err(problem) => Err(problem),
+                };
+                self.set_problem("copy", recorded.err());
             }
             self.state
                 .send_modify(|state| state.hook_error = failure.as_deref().map(to_ascii));

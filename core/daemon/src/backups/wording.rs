@@ -12,6 +12,8 @@ pub(super) enum BackupProblem<'a> {
     HookLost { file: &'a Path },
     /// The command of `--on-backup` has failed.
     HookFailed { cause: String },
+    /// That command has succeeded, but with a backup that this member cannot read.
+    CopyUnverified { error: io::Error },
     /// A backup that somebody has confirmed as copied is none of those in `dir`.
     NotOfThisStore { dir: &'a Path },
     /// A scheduled backup is late, because no majority confirms that this member's data is current.
@@ -35,6 +37,10 @@ impl BackupProblem<'_> {
             BackupProblem::HookFailed { cause } => {
                 cause!("--on-backup failed ({cause})").hint("try it as the server's user")
             }
+            BackupProblem::CopyUnverified { error } => cause!(
+                "the one that --on-backup has copied does not count, because it cannot be verified ({error})"
+            )
+            .hint("take another with `cfgctl backup create`"),
             BackupProblem::NotOfThisStore { dir } => {
                 cause!("{} has no backup of this store with that name", dir.display())
                     .hint("copy the file that `cfgctl backup create` prints, and name that")
