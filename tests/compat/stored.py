@@ -4,10 +4,13 @@ A fixture is NAME.tar.gz with NAME.json, the content that its own release showed
 A later release may add fields to the content. The keys and passwords in the fixtures protect nothing.
 """
 
+import contextlib
 import hashlib
 import json
 import re
 import tarfile
+import threading
+from concurrent.futures import ThreadPoolExecutor
 
 from compat import (
     applied_files,
@@ -83,7 +86,7 @@ def read_releases(server, tokens, is_restored):
     return content
 
 
-def read_store(server, keyring, level, zookeeper=None, is_restored=False):
+def read_store(server, keyring, level, zookeeper=None, is_restored=False, has_jumped=False):
     content = {}
     if level >= 1:
         tokens = {name: server.v3("auth/authenticate", name=name, password=p)["token"] for name, p in PASSWORDS.items()}
@@ -101,7 +104,8 @@ def read_store(server, keyring, level, zookeeper=None, is_restored=False):
     # The withdrawal after a restore is a revision that differs each time.
     stored = revision - 1 if is_restored and level >= 5 else revision
     content.update(revision=revision, keys=server.v3("kv/range", **EVERYTHING, revision=stored)["kvs"], revisions={})
-    for past in range(1, stored + 1):
+    # A jump compacts all revisions before it.
+    for past in range(stored - 1 if has_jumped else 1, stored + 1):
         status, body = server.http("/v3/kv/range", json.dumps({**EVERYTHING, "revision": past}))
         compacted = status != 200 and b"compacted" in body
         content["revisions"][str(past)] = "compacted" if compacted else digest(json.loads(body).get("kvs"))
@@ -185,6 +189,27 @@ def go_on(server, revision):
     written = int(server.v3("kv/put", key=b64("/next"), value=b64("1"))["header"]["revision"])
     if written != revision + 1:
         raise AssertionError(f"the next write has revision {written}, not {revision + 1}")
+
+
+@contextlib.contextmanager
+def renewed_leases(server):
+    """A stored ZooKeeper session lasts 41 seconds, and its end would delete its node in a revision of its own."""
+    done = threading.Event()
+
+    def renew():
+        leases = server.call("lease/leases").get("leases", [])
+        while not done.is_set():
+            for lease in leases:
+                assert server.call("lease/keepalive", lease)["result"].get("TTL"), f"{lease} has expired"
+            done.wait(2)
+
+    with ThreadPoolExecutor() as pool:
+        renewals = pool.submit(renew)
+        try:
+            yield
+        finally:
+            done.set()
+        renewals.result()
 
 
 def zookeeper_flags(level):
@@ -276,13 +301,17 @@ def open_fixture(workspace, root, about):
             member.kill()
         return content
     if kind == "backup":
-        workspace.run(workspace.build / "cfgctl", "snapshot", "restore", "backup.db", "--data-dir=store", cwd=root)
+        # A snapshot from 0.7.0 on would otherwise jump to a revision from the clock.
+        jump = [f"--bump-revision={about['jump']}", "--mark-compacted"] if "jump" in about else []
+        restore = "snapshot", "restore", "backup.db", "--data-dir=store", *jump
+        workspace.run(workspace.build / "cfgctl", *restore, cwd=root)
     url, flags = zookeeper_flags(level)
     server = workspace.start(root / "store", *flags)
-    content = read_store(server, keyring, level, url, is_restored=kind == "backup")
+    with renewed_leases(server):
+        content = read_store(server, keyring, level, url, is_restored=kind == "backup", has_jumped="jump" in about)
+        go_on(server, content["revision"])
     if kind == "store":
         content["cluster"] = server.v3("maintenance/status")["header"]["cluster_id"]
-    go_on(server, content["revision"])
     server.kill()
     return content
 
