@@ -21,6 +21,11 @@ pub enum OpenError {
         /// The file.
         path: PathBuf,
     },
+    /// The file is unsealed, although its store was sealing its backups.
+    Substitute {
+        /// The file.
+        path: PathBuf,
+    },
     /// A later release has sealed the backup.
     UnknownVersion {
         /// The file.
@@ -44,6 +49,11 @@ impl OpenError {
             OpenError::Altered { path } => {
                 cause!("{} is damaged or was altered", path.display()).hint("try another backup")
             }
+            OpenError::Substitute { path } => cause!(
+                "{} is not sealed, although its store was sealing its backups by then, so somebody may have replaced it",
+                path.display()
+            )
+            .hint("use another backup. If you are sure that this one is genuine, give it a name that ends in .db"),
             OpenError::UnknownVersion { path, version } => {
                 cause!("{} has version {version} of the sealed format", path.display())
                     .hint("use the cfgctl of the release that wrote it")

@@ -9,9 +9,9 @@ use std::path::Path;
 use cfgstore_client::seal::master::{BackupKey, MasterKeys};
 use cfgstore_etcd_snapshot::{EtcdSnapshot, SnapshotError, SnapshotFile};
 
+use crate::OpenError;
 use crate::archive::{Manifest, read_archive, write_archive};
 use crate::sealed::{self, Scratch, SealedError};
-use crate::{OpenError, load_local_master_keys};
 
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
@@ -33,13 +33,6 @@ pub fn write(
         (manifest.time_ms, store),
         |plaintext| write_archive(plaintext, manifest, snapshot, &key.master),
     )
-}
-
-/// Returns the keys with which this machine can open a backup: those in its data directory, and the recovery key.
-pub fn available_master_keys(data_dir: &Path, recovery_key: Option<&MasterKeys>) -> MasterKeys {
-    let mut keys = load_local_master_keys(data_dir);
-    keys.extend(recovery_key.cloned().unwrap_or_default());
-    keys
 }
 
 /// Like [`open_file`], with the directory for temporary files.

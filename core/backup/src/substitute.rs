@@ -7,30 +7,29 @@ use std::fs::File;
 use std::path::Path;
 
 use cfgstore_client::seal::master::SEALING_CHECK_KEY;
-use cfgstore_client::{Result, cause};
 use cfgstore_etcd_snapshot::Loaded;
-use cfgstore_replica::read_stored;
+use cfgstore_replica::StoredMember;
 use cfgstore_store::State;
 
-use crate::restore::invalid_argument;
-use crate::{Backup, Manifest, default_dir, list_backups, parse_backup_path, sealed};
+use crate::present::read_own_member;
+use crate::{Backup, Manifest, OpenError, StoreOverview, list_backups, parse_backup_path, sealed};
 
 /// Returns whether the file's name says that it is a snapshot, of which nobody expects a seal.
-pub fn is_named_as_snapshot(path: &Path) -> bool {
+pub(crate) fn is_named_as_snapshot(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "db")
 }
 
 /// Fails if the file at `path` is unsealed, but should be sealed. The evidence comes from its own content, from the
-/// backups beside it, and from the store in `data_dir` and its backups.
-pub fn refuse_substitute(
+/// backups beside it, and from the store and the backups of `host`. Returns that store, if it was read.
+pub(crate) fn refuse_substitute(
     manifest: &Manifest,
     loaded: &Loaded,
     path: &Path,
-    data_dir: Option<&Path>,
-) -> Result<()> {
+    host: Option<&StoreOverview>,
+) -> Result<Option<StoredMember>, OpenError> {
     let is_named_as_backup = path.extension().is_some_and(|extension| extension == "gz");
     if manifest.is_sealed || is_named_as_snapshot(path) || (manifest.is_snapshot && !is_named_as_backup) {
-        return Ok(());
+        return Ok(None);
     }
 
     let state = loaded.store.state();
@@ -43,22 +42,21 @@ pub fn refuse_substitute(
     // The name of a file and its content each claim a store and a time.
     let claims = Vec::from_iter(parse_backup_path(path.to_owned()).into_iter().chain([content]));
     let mut folders = vec![std::path::absolute(path).unwrap_or_default().with_file_name("")];
-    folders.extend(data_dir.map(default_dir));
+    folders.extend(host.map(|host| host.backup_dir.clone()));
+    let own_store = host.and_then(|host| read_own_member(host).ok()?);
     let should_be_sealed = sealing_revision(&state).is_some()
         || folders
             .iter()
             .any(|folder| has_earlier_sealed_backup(folder, &claims))
-        || data_dir.is_some_and(|dir| was_sealing(dir, &claims, state.revision()));
-    if !should_be_sealed {
-        return Ok(());
+        || own_store
+            .as_ref()
+            .is_some_and(|member| was_sealing(member, &claims, state.revision()));
+    if should_be_sealed {
+        return Err(OpenError::Substitute {
+            path: path.to_owned(),
+        });
     }
-    let message = cause!(
-        "{} is not sealed, although its store was sealing its backups by then, so somebody may have replaced it",
-        path.display()
-    );
-    Err(invalid_argument(message.hint(
-        "use another backup. If you are sure that this one is genuine, give it a name that ends in .db",
-    )))
+    Ok(own_store)
 }
 
 /// Returns the revision since which a store seals its backups.
@@ -77,11 +75,8 @@ fn has_earlier_sealed_backup(folder: &Path, claims: &[Backup]) -> bool {
     })
 }
 
-/// Returns whether the store in `data_dir` is a claimed one, and was sealing at the claimed time or at `revision`.
-fn was_sealing(data_dir: &Path, claims: &[Backup], revision: i64) -> bool {
-    let Ok(Some(member)) = read_stored(data_dir) else {
-        return false;
-    };
+/// Returns whether the member's store is a claimed one, and was sealing at the claimed time or at `revision`.
+fn was_sealing(member: &StoredMember, claims: &[Backup], revision: i64) -> bool {
     let Some(since) = sealing_revision(&member.state) else {
         return false;
     };

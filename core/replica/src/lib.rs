@@ -80,6 +80,6 @@ pub use member::{Applied, Member};
 pub use open::stored::{StoredMember, read_stored};
 pub use peer::notices::Notices;
 pub use raft::network::ALREADY_LOGGED;
-pub use restore::{RestoredMember, restore};
+pub use restore::{RestoredMember, rehearse_restore, restore};
 pub use stats::{Counters, Histogram, PeerCounters, Recorder, TransferCounters};
 pub use status::{DiskUsage, MemberStatus};

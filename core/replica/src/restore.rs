@@ -6,6 +6,8 @@
 //! without data. Members that were restored from different backups refuse each other (`peer::handshake`).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+use std::path::Path;
 use std::sync::Arc;
 
 use cfgstore_os::data_dir;
@@ -19,7 +21,7 @@ use crate::error::{ConfigError, OpenError};
 use crate::identity::{self, Identity};
 use crate::position::Position;
 use crate::raft::types::{MemberNode, Membership, StoredMembership, from_wal_id};
-use crate::snapshot::SnapshotDir;
+use crate::snapshot::{self, SnapshotDir};
 use crate::wal;
 use crate::wal::format::{LogId, Record};
 use crate::wal::log::LogSettings;
@@ -86,13 +88,7 @@ pub(crate) fn restore_on(
     log.commit_without_writer(&[Record::Purge(RESTORED)])
         .map_err(OpenError::io("write the log in", &wal_dir))?;
 
-    let voters = BTreeSet::from_iter(members.keys().copied());
-    let membership = Membership::new(vec![voters], members).map_err(OpenError::raft)?;
-    let position = Position {
-        log_id: Some(RESTORED),
-        membership: Arc::new(StoredMembership::new(Some(from_wal_id(RESTORED)), membership)),
-        state: Arc::new(store.state()),
-    };
+    let position = restored_position(members, store)?;
     SnapshotDir::open(disk.clone(), dir.join(data_dir::SNAPSHOT), owner.group_id)
         .and_then(|snapshots| snapshots.write(&position))
         .map_err(OpenError::snapshot)?;
@@ -101,6 +97,36 @@ pub(crate) fn restore_on(
     Ok(RestoredMember {
         group_id: owner.group_id,
         member_id: owner.member_id,
+    })
+}
+
+/// Encodes the snapshot that [`restore`] writes, and loads it as a member's first start does. Nothing reaches a disk.
+///
+/// # Errors
+///
+/// Returns an [`OpenError`] if a member could not start from this state.
+pub fn rehearse_restore(store: Store) -> Result<Store, OpenError> {
+    let name = Path::new("the restored snapshot");
+    let (identity, members) = first_members(&MemberConfig::new(name))?;
+    let group_id = identity.owner.group_id;
+
+    let mut content: Vec<u8> = Vec::new();
+    let position = restored_position(members, &store)?;
+    snapshot::encode(group_id, &position, &mut |bytes| content.write_all(bytes))
+        .map_err(OpenError::io("write", name))?;
+    drop((position, store));
+
+    let (loaded, ..) = snapshot::decode(&content, name, group_id).map_err(OpenError::snapshot)?;
+    Ok(loaded)
+}
+
+fn restored_position(members: BTreeMap<u64, MemberNode>, store: &Store) -> Result<Position, OpenError> {
+    let voters = BTreeSet::from_iter(members.keys().copied());
+    let membership = Membership::new(vec![voters], members).map_err(OpenError::raft)?;
+    Ok(Position {
+        log_id: Some(RESTORED),
+        membership: Arc::new(StoredMembership::new(Some(from_wal_id(RESTORED)), membership)),
+        state: Arc::new(store.state()),
     })
 }
 

@@ -5,14 +5,13 @@
 
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
-use cfgstore_backup::{Manifest, available_master_keys, read_recovery_key};
-use cfgstore_client::seal::master::MasterKeys;
+use cfgstore_backup::{Keys, StoreOverview, default_dir};
 use cfgstore_client::{Address, Client, Error, ErrorCode, ErrorKind, Message, Options, cause};
 use cfgstore_client::{host::HostPaths, trust};
-use cfgstore_etcd_snapshot::Loaded;
 use cfgstore_join::local::{RoleChangeResponse, RoleResponse};
 use cfgstore_os::Machine;
 use serde::Serialize;
@@ -59,27 +58,35 @@ pub fn host_paths(connection: &Connection) -> Result<HostPaths, Failure> {
 }
 
 /// Returns the keys that may open a backup: those of this host's store, and those in the file of `--recovery-key`.
-pub fn read_master_keys(connection: &Connection, recovery_key: Option<&Path>) -> Result<MasterKeys, Failure> {
-    let recovery_key = recovery_key.map(read_recovery_key).transpose()?;
+pub fn read_master_keys(connection: &Connection, recovery_key: Option<&Path>) -> Result<Keys, Failure> {
+    let mut keys = Keys::read(recovery_key)?;
     // Reading a file needs no store, so settings that name an unusable one do not matter.
-    Ok(match host_paths(connection) {
-        Ok(paths) => available_master_keys(paths.data_dir(), recovery_key.as_ref()),
-        Err(_) => recovery_key.unwrap_or_default(),
-    })
+    if let Ok(paths) = host_paths(connection) {
+        keys.load_local(paths.data_dir());
+    }
+    Ok(keys)
 }
 
-/// Fails if an unsealed file should be sealed, as far as it and this host's store can tell.
-pub fn refuse_substitute(
-    connection: &Connection,
-    manifest: &Manifest,
-    loaded: &Loaded,
-    file: &Path,
-) -> Result<(), Failure> {
-    let paths = host_paths(connection).ok();
-    let data_dir = paths.as_ref().map(HostPaths::data_dir);
-    Ok(cfgstore_backup::refuse_substitute(
-        manifest, loaded, file, data_dir,
-    )?)
+/// Returns where this host has its store and its backups, for a command that also works without them. Only a running
+/// server knows its `--backup-dir`.
+pub async fn locate_own_store(connection: &Connection) -> Option<StoreOverview> {
+    let paths = host_paths(connection).ok()?;
+    let mut host = StoreOverview {
+        backup_dir: default_dir(paths.data_dir()),
+        ..StoreOverview::default()
+    };
+
+    // A call would wait for a server that is down.
+    let may_start = false;
+    if UnixStream::connect(paths.socket()).is_ok()
+        && let Ok(server) = LocalServer::open(connection, may_start).await
+        && let Ok(overview) = server.call("backups", &serde_json::Map::new()).await
+    {
+        host = overview;
+    }
+    // A server in another container may know the directory by another path.
+    host.data_dir = paths.data_dir().to_owned();
+    Some(host)
 }
 
 /// If root runs the command, switches to the unix user who owns the store. That user controls the files and symbolic

@@ -1,8 +1,7 @@
 //! Prepares the store of a restore: asks which variables it is to have, and merges what has happened since the backup.
 
-use cfgstore_backup::{Kept, Present, Restore};
+use cfgstore_backup::{Kept, Keys, Present, Restore};
 use cfgstore_client::cause;
-use cfgstore_client::seal::master::MasterKeys;
 use cfgstore_common::join_abbreviated;
 use cfgstore_etcd_snapshot::Loaded;
 
@@ -35,22 +34,6 @@ pub fn choose_variables(
     }
 }
 
-/// The master keys of a restore.
-#[derive(Clone)]
-pub struct Keys {
-    pub recovery_key: Option<MasterKeys>,
-    /// Those of this machine.
-    pub local: MasterKeys,
-}
-
-impl Keys {
-    pub fn all(&self) -> MasterKeys {
-        let mut all = self.local.clone();
-        all.extend(self.recovery_key.clone().unwrap_or_default());
-        all
-    }
-}
-
 /// Returns the store to write, and what it has kept of the present. `variables` is the option, and gets the user's answer.
 pub fn merge(
     mut backup: Loaded,
@@ -67,7 +50,7 @@ pub fn merge(
     let wants_old_variables = *variables == Some(RestoredVariables::Backup);
     let kept = present.merge_into(&mut backup, !wants_old_variables, is_cluster, &masters);
 
-    let mut restore = Restore::new(backup, keys.recovery_key.clone(), keys.local.clone())?;
+    let mut restore = Restore::new(backup, keys)?;
     if wants_old_variables {
         restore.release_variables();
     }

@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
-use cfgstore_backup::{Backup, StoreOverview, list_backups};
+use cfgstore_backup::{Backup, Keys, StoreOverview, list_backups};
 use cfgstore_client::cause;
 use cfgstore_client::host::HostPaths;
 use cfgstore_link_values::disk::SavedFolder;
@@ -72,8 +72,9 @@ fn lacks_linked_environment(backup: &Path, data_dir: &Path) -> bool {
         return false;
     }
     let skip_hash_check = false;
-    let keys = cfgstore_backup::load_local_master_keys(data_dir);
-    let Ok((_, snapshot)) = cfgstore_backup::open(backup, skip_hash_check, &keys) else {
+    let mut keys = Keys::default();
+    keys.load_local(data_dir);
+    let Ok((_, snapshot)) = cfgstore_backup::open(backup, skip_hash_check, &keys.local) else {
         return false;
     };
     let Ok(loaded) = snapshot.load() else {

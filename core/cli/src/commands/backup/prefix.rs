@@ -6,15 +6,13 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use cfgstore_backup::{
-    Kept, KeptChange, Restore, available_master_keys, load_local_master_keys, read_recovery_key,
-};
+use cfgstore_backup::{Kept, KeptChange, Restore};
 use cfgstore_client::environment::Declaration;
 use cfgstore_client::{Apply, Client, Error, ErrorCode, ErrorKind, KeyDifference, Range, Txn, cause};
 use serde_json::json;
 
 use super::plan::{PrefixRestore, in_same_environment, permanent_keys_in};
-use super::{choice, confirm_restore, fetch_overview, host_paths};
+use super::{choice, confirm_restore, fetch_overview};
 use crate::arguments::{BackupRestore, Connection, RestoredVariables};
 use crate::failure::Failure;
 use crate::output::Output;
@@ -23,7 +21,7 @@ use crate::print::difference::{JsonDifference, counts};
 use crate::print::restore::{describe_kept, warn_if_unsealed};
 use crate::print::{secrets::mask_for_log, show::DifferenceStyle};
 use crate::steps::check::{self, WriteCheck};
-use crate::steps::local::refuse_substitute;
+use crate::steps::local::{locate_own_store, read_master_keys};
 use crate::steps::proposal::report_proposed;
 use crate::steps::restore::choose_variables;
 use crate::{clients, stderr, time};
@@ -167,11 +165,8 @@ async fn choose_backup(
     arguments: &BackupRestore,
     prefix: &str,
 ) -> Result<ChosenBackup, Failure> {
-    let recovery_key = arguments
-        .recovery_key
-        .as_deref()
-        .map(read_recovery_key)
-        .transpose()?;
+    // A machine that has left its cluster still has that cluster's master keys.
+    let keys = read_master_keys(connection, arguments.recovery_key.as_deref())?;
     let mut files = Vec::from_iter(arguments.file.clone());
     let mut backups = Vec::new();
     if files.is_empty() {
@@ -184,17 +179,15 @@ async fn choose_backup(
         files.extend(backups.iter().map(|backup| backup.file.clone()));
     }
 
-    let keys = available_master_keys(host_paths(connection)?.data_dir(), recovery_key.as_ref());
+    let host = locate_own_store(connection).await;
     for file in files {
         let skip_hash_check = false;
-        let (manifest, snapshot) = cfgstore_backup::open(&file, skip_hash_check, &keys)?;
-        let loaded = snapshot.load()?;
-        refuse_substitute(connection, &manifest, &loaded, &file)?;
-        let description = format!("the backup of {}", time::utc(manifest.time_ms));
+        let backup = cfgstore_backup::load(&file, skip_hash_check, &keys, host.as_ref())?;
+        let description = format!("the backup of {}", time::utc(backup.manifest.time_ms));
 
         // The key that declares an environment does not count. If an environment was deleted and created again, a later
         // backup has that key, but none of the lost variables.
-        let has_keys = permanent_keys_in(&loaded.store.state(), prefix)
+        let has_keys = permanent_keys_in(&backup.loaded.store.state(), prefix)
             .iter()
             .any(|record| Declaration::parse(record.value()).is_none());
         if !has_keys {
@@ -204,11 +197,9 @@ async fn choose_backup(
             continue;
         }
 
-        warn_if_unsealed(&manifest, &file, &keys);
+        warn_if_unsealed(&backup);
         choice::warn_if_newer_backup_skipped(&backups, &file);
-        // A machine that has left its cluster still has that cluster's master keys.
-        let own_keys = load_local_master_keys(host_paths(connection)?.data_dir());
-        let content = Restore::new(loaded, recovery_key, own_keys)?;
+        let content = Restore::new(backup.loaded, &keys)?;
         return Ok(ChosenBackup {
             file,
             description,

@@ -1,5 +1,5 @@
-//! `cfgctl backup verify`: opens a backup, loads its store as a restore does, and tries to decrypt every encrypted value.
-//! The store stays in memory, so that nothing of a sealed backup reaches a disk.
+//! `cfgctl backup verify`: restores a backup in memory, and tries to decrypt every encrypted value. Nothing of a sealed
+//! backup reaches a disk unencrypted.
 //!
 //! There are two kinds of encrypted values. *Secrets* are variables of environments, which the store's master key or the
 //! recovery key opens. *Sealed* values were encrypted by clients, with a keyring of their own.
@@ -7,7 +7,7 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use cfgstore_backup::{OpenError, Restore, load_local_master_keys, read_recovery_key};
+use cfgstore_backup::{Keys, LoadedBackup, OpenError, Restore};
 use cfgstore_client::Client;
 use cfgstore_client::environment::Stored;
 use cfgstore_client::seal::master::MasterKeys;
@@ -21,9 +21,8 @@ use super::{choice::find_newest_backup, fetch_overview, host_paths, plan::perman
 use crate::arguments::{BackupVerify, Connection};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::print::restore::may_be_substitute;
 use crate::steps::check;
-use crate::steps::local::refuse_substitute;
+use crate::steps::local::locate_own_store;
 use crate::value::to_line;
 use crate::{clients, stderr, time};
 
@@ -40,23 +39,24 @@ pub async fn run(
 
     // With a recovery key, this machine's own master keys are not used. They would hide that the recovery key is
     // outdated.
-    let recovery_key = arguments
-        .recovery_key
-        .as_deref()
-        .map(read_recovery_key)
-        .transpose()?;
-    let masters = match &recovery_key {
-        Some(key) => key.clone(),
-        None => load_local_master_keys(host_paths(connection)?.data_dir()),
-    };
+    let mut master_keys = Keys::read(arguments.recovery_key.as_deref())?;
+    if master_keys.recovery_key.is_none() {
+        master_keys.load_local(host_paths(connection)?.data_dir());
+    }
+    let recovery_key = &master_keys.recovery_key;
+
+    let host = locate_own_store(connection).await;
     let skip_hash_check = false;
-    let (manifest, snapshot) = match cfgstore_backup::open(&path, skip_hash_check, &masters) {
+    let LoadedBackup {
+        manifest,
+        loaded,
+        may_be_substitute,
+        ..
+    } = match cfgstore_backup::load(&path, skip_hash_check, &master_keys, host.as_ref()) {
         Err(error @ OpenError::NeedsKey { .. }) => return Ok(report_only_checksum(&path, &error, out)),
-        opened => opened?,
+        backup => backup?,
     };
-    let loaded = snapshot.load()?;
-    refuse_substitute(connection, &manifest, &loaded, &path)?;
-    let restore = Restore::new(loaded, recovery_key.clone(), masters.clone())?;
+    let restore = Restore::new(loaded, &master_keys)?.rehearse()?;
     // A restored cluster must be able to sign with its CA.
     if let Some(keychain) = manifest.usable_keychain()? {
         keychain.sign_claim("verify")?;
@@ -68,10 +68,7 @@ pub async fn run(
         (needs_key && recovery_key.is_none(), VerifyWarning::NoRecoveryKey),
         (counts.sealed > 0 && keyring.is_none(), VerifyWarning::NoKeyring),
         (manifest.lacks_ca_key(), VerifyWarning::NoCaKey),
-        (
-            may_be_substitute(&manifest, &path, &masters),
-            VerifyWarning::Unsealed,
-        ),
+        (may_be_substitute, VerifyWarning::Unsealed),
         (counts.keys == 0, VerifyWarning::EmptyBackup),
     ];
     let warnings = Vec::from_iter(
@@ -103,7 +100,7 @@ pub async fn run(
     check::print(&warnings);
 
     // The verification needs no store, so it does not fail with one.
-    if let Some(key) = &recovery_key
+    if let Some(key) = recovery_key
         && !manifest.is_sealed
     {
         let _ = show_key_to_store(connection, restore.loaded.source.cluster_id, key).await;

@@ -16,7 +16,7 @@ use crate::prefixes::{is_written_only_by_server, selects};
 use crate::print::restore::warn_if_unsealed;
 use crate::progress::Progress;
 use crate::steps::check::ok_unless_outage;
-use crate::steps::local::{read_master_keys, refuse_substitute};
+use crate::steps::local::{locate_own_store, read_master_keys};
 
 /// Number of keys per request.
 const PAGE_KEYS: u32 = 200;
@@ -56,14 +56,13 @@ impl Source {
             });
         }
         let keys = read_master_keys(connection, migrate.recovery_key.as_deref())?;
+        let host = locate_own_store(connection).await;
         let progress = Progress::spinner(output, "Reading the snapshot");
         let skip_hash_check = false;
-        let (manifest, snapshot) = cfgstore_backup::open(Path::new(from), skip_hash_check, &keys)?;
-        let loaded = snapshot.load()?;
+        let backup = cfgstore_backup::load(Path::new(from), skip_hash_check, &keys, host.as_ref())?;
         drop(progress);
-        refuse_substitute(connection, &manifest, &loaded, Path::new(from))?;
-        warn_if_unsealed(&manifest, Path::new(from), &keys);
-        Ok(Source::File(Box::new(loaded.store.state())))
+        warn_if_unsealed(&backup);
+        Ok(Source::File(Box::new(backup.loaded.store.state())))
     }
 
     /// Returns the environments whose variables may have the prefix.
