@@ -406,7 +406,9 @@ def create(workspace, target):
             server.kill() if ending == "killed" else server.stop()
             pack(label + ending, root, ["store"], {"kind": "store", "level": level}, original)
             if ending == "killed":
-                pack(label + "backup", root, ["backup.db"], {"kind": "backup", "level": level}, original)
+                about = {"kind": "backup", "level": level, "jump": 1_000_000_000}
+                lasting = {name: value for name, value in original.items() if name not in ("revision", "revisions")}
+                pack(label + "backup", root, ["backup.db"], about, lasting)
             if (level, ending) == (0, "killed"):
                 pack("agent", root, ["agent"], {"kind": "agent"}, copy)
                 pack("seed", root, ["seed.snap"], {"kind": "seed"}, copy)

@@ -11,6 +11,8 @@ mod file;
 mod fingerprint;
 pub mod first_member;
 mod join_records;
+mod keys;
+mod load;
 mod merge;
 mod present;
 mod restore;
@@ -29,13 +31,14 @@ use serde::{Deserialize, Serialize};
 pub use archive::Manifest;
 pub use cfgstore_os::data_dir::default_backup_dir as default_dir;
 pub use error::OpenError;
-pub use file::{available_master_keys, open, open_file, read_manifest, write};
-pub use fingerprint::{access_hash, kept_hash};
+pub use file::{open, open_file, read_manifest, write};
+pub use fingerprint::{access_hash, kept_hash, notifications_hash};
+pub use keys::{Keys, read_recovery_key};
+pub use load::{LoadedBackup, load, load_file};
 pub use merge::{Kept, KeptChange};
 pub use present::{Present, Unreadable, keys_changed_after};
-pub use restore::{Restore, RevisionJump, load_local_master_keys, read_recovery_key};
+pub use restore::{Restore, RevisionJump};
 pub use sealed::key_ids;
-pub use substitute::{is_named_as_snapshot, refuse_substitute};
 
 /// Starts each warning about backups in a member's status.
 pub const WARNING_PREFIX: &str = "backups: ";

@@ -1,7 +1,7 @@
 //! Finds what this machine knows of the time after a backup, and merges that into the backup.
 //!
 //! The present store is read from its data directory, whether or not its server runs. If that store is lost, may be
-//! outdated, or has itself come from a restore, then the stores in `set-aside/` and newer backups may know more.
+//! outdated, or has itself come from a restore, then earlier data directories and newer backups may know more.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -14,13 +14,16 @@ use cfgstore_os::data_dir::SET_ASIDE;
 use cfgstore_replica::{OpenError, StoredMember, read_stored};
 use cfgstore_store::{Ancestor, State};
 
-use crate::merge::{self, Kept, Later};
+use crate::merge::{self, Kept, KeptChange, Later};
 use crate::restore::invalid_argument;
 use crate::substitute::sealing_revision;
-use crate::{Manifest, StoreOverview, list_backups};
+use crate::wording::RestoreError;
+use crate::{Backup, Manifest, StoreOverview, list_backups, parse_backup_path};
 
 /// The most stores that are read from `set-aside/`, and from each folder of backups.
 const MAX_STORES: usize = 8;
+/// A smaller number at the end of a folder's name is no time, and may number the stores of a machine.
+const MIN_UNIX_SECS: u64 = 1_000_000_000;
 /// A running member may replace a file while it is read.
 const READ_ATTEMPTS: usize = 5;
 
@@ -120,6 +123,39 @@ impl FoundStore {
             is_current: false,
         }
     }
+
+    /// Also returns whether the file is sealed.
+    fn of_backup(
+        file: &Path,
+        backup: Origin<'_>,
+        masters: &MasterKeys,
+    ) -> std::result::Result<(FoundStore, bool), crate::OpenError> {
+        let skip_hash_check = false;
+        let (manifest, snapshot) = crate::open(file, skip_hash_check, masters)?;
+        let loaded = snapshot.load()?;
+        let state = loaded.store.state();
+        let store = FoundStore {
+            source: file.to_owned(),
+            cluster_id: loaded.source.cluster_id,
+            kinship: Origin::of(loaded.source.cluster_id, &state).kinship_to(backup),
+            state,
+            as_restored: None,
+            keychain: manifest.keychain,
+            members: manifest.members,
+            is_current: false,
+        };
+        Ok((store, manifest.is_sealed))
+    }
+}
+
+/// The backup that is being restored.
+struct ChosenBackup<'a> {
+    file: &'a Path,
+    origin: Origin<'a>,
+    /// The earliest time at which it can have been taken, in Unix milliseconds.
+    time_ms: i64,
+    /// Whether its store seals, so that anybody could have written an unsealed later backup to alter the result.
+    needs_seal: bool,
 }
 
 /// A store or a backup that may know more, but cannot be read.
@@ -144,6 +180,8 @@ pub struct Present {
 impl Present {
     /// Searches the directories of `host`, and the folder of `file`, from which `backup` was loaded. `own_store` is
     /// the store of `host`, if it has been read since that overview was made.
+    ///
+    /// Fails if a newer backup needs another key or a later release. One that is damaged is only noted.
     pub fn find(
         backup: &Loaded,
         file: &Path,
@@ -159,11 +197,24 @@ impl Present {
             .as_ref()
             .is_some_and(|own| own.is_current && own.kinship == Kinship::Descendant);
         if !knows_all {
-            present.read_set_aside(&host.data_dir, origin);
+            let moved = moved_data_dirs(&host.data_dir);
+            present.read_earlier_stores(&set_aside_dirs(&host.data_dir), origin);
+            present.read_earlier_stores(&moved, origin);
+
+            let mut masters = masters.clone();
+            for dir in &moved {
+                masters.extend(MasterKeys::load(dir));
+            }
+            let chosen = ChosenBackup {
+                file,
+                origin,
+                time_ms: parse_backup_path(file.to_owned())
+                    .map_or(backup_state.time().unix_ms, |named| named.time_ms),
+                needs_seal: sealing_revision(&backup_state).is_some(),
+            };
             let own_folder = std::path::absolute(file).unwrap_or_default().with_file_name("");
-            let needs_seal = sealing_revision(&backup_state).is_some();
             for folder in BTreeSet::from([&host.backup_dir, &own_folder]) {
-                present.read_backups(folder, file, origin, masters, needs_seal);
+                present.read_backups(folder, &chosen, &masters)?;
             }
         }
 
@@ -221,9 +272,9 @@ impl Present {
         })
     }
 
-    /// Reads the stores that were set aside, the last one first, until one descends from the backup.
-    fn read_set_aside(&mut self, data_dir: &Path, backup: Origin<'_>) {
-        for dir in set_aside_dirs(data_dir).iter().take(MAX_STORES) {
+    /// Reads the stores in `dirs`, which begins with the last one, until one descends from the backup.
+    fn read_earlier_stores(&mut self, dirs: &[PathBuf], backup: Origin<'_>) {
+        for dir in dirs.iter().take(MAX_STORES) {
             let Some(member) = self.unless_unreadable(dir, read_stored(dir)) else {
                 continue;
             };
@@ -236,54 +287,62 @@ impl Present {
         }
     }
 
-    /// Reads the newest backup of each store in a folder, unless that is the `chosen` one, or an ancestor's. With
-    /// `needs_seal`, an unsealed one is left out, because anybody could have written it to alter the result.
-    fn read_backups(
-        &mut self,
-        folder: &Path,
-        chosen: &Path,
-        backup: Origin<'_>,
-        masters: &MasterKeys,
-        needs_seal: bool,
-    ) {
-        let ancestors = backup.ancestors.iter();
+    /// Reads the newest usable backup of each store in a folder, except for the ancestors of the `chosen` one.
+    fn read_backups(&mut self, folder: &Path, chosen: &ChosenBackup<'_>, masters: &MasterKeys) -> Result<()> {
+        let ancestors = chosen.origin.ancestors.iter();
         let mut seen = BTreeSet::from_iter(ancestors.map(|ancestor| format!("{:x}", ancestor.cluster_id)));
-        let mut newest = list_backups(folder).unwrap_or_default();
-        newest
-            .retain(|other| seen.insert(other.store.clone()) && other.file.file_name() != chosen.file_name());
-
-        for other in newest.into_iter().take(MAX_STORES) {
-            let skip_hash_check = false;
-            let opened = crate::open(&other.file, skip_hash_check, masters);
-            match opened.and_then(|(manifest, snapshot)| Ok((manifest, snapshot.load()?))) {
-                Ok((manifest, loaded)) if needs_seal && !manifest.is_sealed => {
-                    let kinship =
-                        Origin::of(loaded.source.cluster_id, &loaded.store.state()).kinship_to(backup);
-                    if matches!(kinship, Kinship::Descendant | Kinship::Sibling) {
-                        self.unreadable.push(Unreadable {
-                            path: other.file,
-                            reason: "it is not sealed, so nothing proves that it is genuine".to_owned(),
-                        });
-                    }
-                }
-                Ok((manifest, loaded)) => self.stores.push(FoundStore {
-                    source: other.file,
-                    cluster_id: loaded.source.cluster_id,
-                    kinship: Origin::of(loaded.source.cluster_id, &loaded.store.state()).kinship_to(backup),
-                    state: loaded.store.state(),
-                    as_restored: None,
-                    keychain: manifest.keychain,
-                    members: manifest.members,
-                    is_current: false,
-                }),
-                // The backups of another store need another key.
-                Err(_) if other.store != format!("{:x}", backup.cluster_id) => {}
-                Err(error) => self.unreadable.push(Unreadable {
-                    path: other.file,
-                    reason: error.to_string(),
-                }),
-            }
+        let backups = list_backups(folder).unwrap_or_default();
+        let newest_of_each = backups.iter().filter(|backup| seen.insert(backup.store.clone()));
+        for newest in newest_of_each.take(MAX_STORES) {
+            let of_store = backups.iter().filter(|other| other.store == newest.store);
+            let later = of_store.take_while(|other| other.file.file_name() != chosen.file.file_name());
+            self.read_first_usable(later, chosen, masters)?;
         }
+        Ok(())
+    }
+
+    /// Reads the first usable one of a store's backups, and notes those before it.
+    fn read_first_usable<'a>(
+        &mut self,
+        backups: impl Iterator<Item = &'a Backup>,
+        chosen: &ChosenBackup<'_>,
+        masters: &MasterKeys,
+    ) -> Result<()> {
+        let mut skipped = Vec::new();
+        let mut is_related = false;
+        for other in backups {
+            is_related |= other.store == format!("{:x}", chosen.origin.cluster_id);
+            let may_be_newer = other.time_ms >= chosen.time_ms;
+            let path = other.file.clone();
+            let reason = match FoundStore::of_backup(&path, chosen.origin, masters) {
+                Ok((store, _)) if matches!(store.kinship, Kinship::Earlier | Kinship::Unrelated) => break,
+                // A notification rule changes no position, so an older backup may merely lack one.
+                Ok((store, _)) if !may_be_newer && store.position() == chosen.origin.position => break,
+                Ok((store, is_sealed)) => {
+                    is_related = true;
+                    if is_sealed || !chosen.needs_seal {
+                        self.stores.push(store);
+                        break;
+                    }
+                    "it is not sealed, so nothing proves that it is genuine".to_owned()
+                }
+                Err(_) if !may_be_newer => break,
+                // The backups of another store need another key.
+                Err(crate::OpenError::NeedsKey { .. }) if !is_related => break,
+                Err(crate::OpenError::NeedsKey { .. }) => {
+                    return Err(RestoreError::NewerNeedsKey(&path).into());
+                }
+                Err(crate::OpenError::UnknownVersion { .. }) if is_related => {
+                    return Err(RestoreError::NewerNeedsRelease(&path).into());
+                }
+                Err(error) => error.to_string(),
+            };
+            skipped.push(Unreadable { path, reason });
+        }
+        if is_related {
+            self.unreadable.append(&mut skipped);
+        }
+        Ok(())
     }
 
     /// Keeps the newest descendant, and the newest state of each sibling that has followed it.
@@ -360,6 +419,15 @@ impl Present {
         }
     }
 
+    /// Returns the deletions, revocations and rotations that a restore would undo if it merged nothing.
+    pub fn withdrawals(&self, backup: &Loaded, masters: &MasterKeys) -> Kept {
+        let (keeps_variables, is_cluster) = (false, false);
+        let mut kept = self.merge_into(&mut backup.clone(), keeps_variables, is_cluster, masters);
+        kept.0
+            .retain(|change, _| !matches!(change, KeptChange::JoinedMachines | KeptChange::Variables));
+        kept
+    }
+
     /// Merges the stores into the backup. `is_cluster` says whether the result belongs to a cluster with join tokens.
     pub fn merge_into(
         &self,
@@ -393,7 +461,7 @@ impl Present {
         // A host gives up its own value of a variable that is written after the backup's revision. If a host may have a
         // newer value than the one that was kept, the merge must therefore count as a part of the backup.
         let may_be_outdated = self.stores.last().is_some_and(|newest| !newest.is_current);
-        if may_be_outdated && kept.0.contains_key(&merge::KeptChange::Variables) {
+        if may_be_outdated && kept.0.contains_key(&KeptChange::Variables) {
             backup.source.revision = backup.store.revision();
         }
         if let Some(newest) = self.newest_related() {
@@ -426,6 +494,29 @@ fn set_aside_dirs(data_dir: &Path) -> Vec<PathBuf> {
     let mut dirs = Vec::from_iter(entries.map(|entry| entry.path()));
     // The number of a deleted folder is used again, so the time says more.
     dirs.sort_by_cached_key(|dir| dir.metadata().and_then(|metadata| metadata.modified()).ok());
+    dirs.reverse();
+    dirs
+}
+
+/// Returns the folders named `DATA_DIR.SECONDS`, the last one first. The manual's steps move a data directory there.
+fn moved_data_dirs(data_dir: &Path) -> Vec<PathBuf> {
+    let data_dir = std::path::absolute(data_dir).unwrap_or_default();
+    let entries = data_dir
+        .with_file_name("")
+        .read_dir()
+        .into_iter()
+        .flatten()
+        .flatten();
+    let is_moved = |dir: &PathBuf| {
+        let seconds = dir
+            .extension()
+            .and_then(|suffix| suffix.to_str()?.parse::<u64>().ok());
+        dir.file_stem() == data_dir.file_name()
+            && seconds.is_some_and(|seconds| seconds >= MIN_UNIX_SECS)
+            && cfgstore_client::trust::check(dir).is_ok()
+    };
+    let mut dirs = Vec::from_iter(entries.map(|entry| entry.path()).filter(is_moved));
+    dirs.sort();
     dirs.reverse();
     dirs
 }

@@ -4,16 +4,17 @@
 //! the master keys, which no backup has. They open each environment's data keys, which in turn decrypt its secrets.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use cfgstore_client::environment::{Name, describe_locked};
 use cfgstore_client::seal::Keyring;
 use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX, MasterKeys};
 use cfgstore_client::{Error, ErrorKind, Message, Result, cause};
 use cfgstore_etcd_snapshot::Loaded;
-use cfgstore_os::data_dir::{self, MASTER_KEYS, SET_ASIDE};
+use cfgstore_os::data_dir::{self, MASTER_KEYS};
 use cfgstore_replica::{MemberConfig, RestoredMember};
-use cfgstore_store::{FeatureLevel, REVISION_BUMP, TxnOp};
+use cfgstore_store::{FeatureLevel, REVISION_BUMP};
+
+use crate::Keys;
 
 const START_OF_2025_UNIX_MS: i64 = 1_735_689_600_000;
 const REVISIONS_PER_MS: i64 = 100;
@@ -56,29 +57,25 @@ pub struct Restore {
 }
 
 impl Restore {
-    /// Prepares the restore, and picks the store's master keys from the `recovery_key` and from this machine's
-    /// `local_keys`. Fails if the recovery key belongs to another store.
-    pub fn new(
-        loaded: Loaded,
-        recovery_key: Option<MasterKeys>,
-        mut local_keys: MasterKeys,
-    ) -> Result<Restore> {
+    /// Prepares the restore, and picks the store's master keys from `keys`. Fails if the recovery key belongs to another
+    /// store.
+    pub fn new(loaded: Loaded, keys: &Keys) -> Result<Restore> {
         let state = loaded.store.state();
         // The store has a check value for each of its master keys, by which they can be recognised.
         let checks = state
             .get(CHECKS_KEY.as_bytes())
             .map_or(&[][..], |record| record.value());
         let is_foreign = |key: &MasterKeys| !checks.is_empty() && key.matching(checks).is_empty();
-        if recovery_key.as_ref().is_some_and(is_foreign) {
+        if keys.recovery_key.as_ref().is_some_and(is_foreign) {
             let message = cause!("the recovery key belongs to another store, and nothing was changed");
             return Err(invalid_argument(
                 message.hint("name the right one, or restore without it"),
             ));
         }
 
-        local_keys.extend(recovery_key.unwrap_or_default());
-        let masters = local_keys.matching(checks);
-        let lacks_master = !masters.is_empty() && !local_keys.except(checks).is_empty();
+        let available = keys.all();
+        let masters = available.matching(checks);
+        let lacks_master = !masters.is_empty() && !available.except(checks).is_empty();
         Ok(Restore {
             loaded,
             masters,
@@ -89,10 +86,8 @@ impl Restore {
     /// Records that somebody has asked for the backup's variables, so that no host holds on to its newer ones. Call this
     /// before [`Restore::write`]. The record counts because its revision is higher than that in `loaded.source`.
     pub fn release_variables(&mut self) {
-        let mut writes = BTreeMap::new();
-        if let TxnOp::Put(put) = cfgstore_store::release_variables("") {
-            writes.insert(put.key, Some(put.value));
-        }
+        let put = cfgstore_store::release_variables("");
+        let writes = BTreeMap::from([(put.key, Some(put.value))]);
         let store = &mut self.loaded.store;
         // Members that are restored one by one must agree, so no clock takes part.
         let time_unix_ms = store.state().time().unix_ms;
@@ -106,8 +101,8 @@ impl Restore {
         );
     }
 
-    /// Writes the store and its master keys to `config.data_dir`, which must be missing or empty.
-    pub fn write(&mut self, jump: RevisionJump, config: &MemberConfig) -> Result<RestoredMember> {
+    /// Makes the store the successor of the one in the backup, with revisions and an id of its own.
+    fn succeed(&mut self, jump: RevisionJump) -> Result<()> {
         let store = &mut self.loaded.store;
         let added_revisions = store.revision().abs_diff(self.loaded.source.revision);
         let bump = jump.amount(store.revision());
@@ -121,7 +116,23 @@ impl Restore {
         let mut source = self.loaded.source;
         source.backup ^= bump.rotate_left(32) ^ added_revisions.reverse_bits();
         store.succeed(source);
+        Ok(())
+    }
 
+    /// Does in memory what [`Restore::write`] and the first start of a member do. The result has the store that the
+    /// member would serve.
+    pub fn rehearse(mut self) -> Result<Restore> {
+        // No client has seen this store, so there is no known revision to exceed.
+        self.succeed(RevisionJump::Beyond(0))?;
+        self.loaded.store = cfgstore_replica::rehearse_restore(self.loaded.store)
+            .map_err(|error| Error::new(ErrorKind::Corrupt, cause!("{error}").hint("try another backup")))?;
+        Ok(self)
+    }
+
+    /// Writes the store and its master keys to `config.data_dir`, which must be missing or empty.
+    pub fn write(&mut self, jump: RevisionJump, config: &MemberConfig) -> Result<RestoredMember> {
+        self.succeed(jump)?;
+        let store = &self.loaded.store;
         let member =
             cfgstore_replica::restore(config, store).map_err(|error| invalid_argument(cause!("{error}")))?;
         let saved = self.masters.save(&config.data_dir);
@@ -146,31 +157,6 @@ impl Restore {
             describe_locked(environment, variables, keys.as_ref())
         }))
     }
-}
-
-/// Reads the file of `--recovery-key`.
-pub fn read_recovery_key(file: &Path) -> Result<MasterKeys> {
-    MasterKeys::read(file).map_err(|error| {
-        let hint = match error.kind() {
-            std::io::ErrorKind::PermissionDenied => cfgstore_os::Machine::detect().make_readable_hint(),
-            _ => "name the file that `cfgctl env recovery-key` wrote".to_owned(),
-        };
-        // Somebody may have passed the key itself instead of its file, and the message must not repeat that.
-        let is_key = MasterKeys::parse(file.as_os_str().as_encoded_bytes()).is_ok();
-        let shown = if is_key { "this text".as_ref() } else { file };
-        invalid_argument(cause!("cannot use {} as the recovery key: {error}", shown.display()).hint(hint))
-    })
-}
-
-/// Returns a machine's master keys, including those of its earlier stores in the folder `set-aside`.
-pub fn load_local_master_keys(data_dir: &Path) -> MasterKeys {
-    let mut keys = MasterKeys::load(data_dir);
-    if let Ok(earlier_stores) = data_dir.join(SET_ASIDE).read_dir() {
-        for store in earlier_stores.flatten() {
-            keys.extend(MasterKeys::load(&store.path()));
-        }
-    }
-    keys
 }
 
 pub(crate) fn invalid_argument(message: impl Into<Message>) -> Error {

@@ -1,5 +1,7 @@
 //! The messages of a refused restore.
 
+use std::path::Path;
+
 use cfgstore_client::{Error, cause};
 use cfgstore_join::Address;
 
@@ -20,6 +22,10 @@ pub(crate) enum RestoreError<'a> {
     WouldSplitCluster {
         working_members: &'a [Address],
     },
+    /// A newer backup is sealed with a master key that is not here.
+    NewerNeedsKey(&'a Path),
+    /// A later release has sealed a newer backup.
+    NewerNeedsRelease(&'a Path),
 }
 
 impl From<RestoreError<'_>> for Error {
@@ -32,6 +38,26 @@ impl From<RestoreError<'_>> for Error {
                 );
                 invalid_argument(message)
             }
+            RestoreError::NewerNeedsKey(file) => invalid_argument(
+                cause!(
+                    "nothing is restored, because the newer backup {} may have revocations, and its key is not here",
+                    file.display()
+                )
+                .hint(
+                    "pass the newest recovery key with --recovery-key FILE. If that is lost, move the newer backups to \
+                     another folder, and repeat your revocations after the restore",
+                ),
+            ),
+            RestoreError::NewerNeedsRelease(file) => invalid_argument(
+                cause!(
+                    "nothing is restored, because the newer backup {} may have revocations, and is of a later release",
+                    file.display()
+                )
+                .hint(
+                    "use the cfgctl of that release, or move the newer backups to another folder, and repeat your \
+                     revocations after the restore",
+                ),
+            ),
             RestoreError::AddressForSingleHost => {
                 let message = cause!("a single host's backup takes no address")
                     .hint("run `cfgctl cluster create` afterwards");

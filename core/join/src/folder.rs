@@ -355,6 +355,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_first_format_of_returning_members_opens() {
+        let stored = r#"{"kind":"member","name":"a","address":{"host":"10.0.0.1","client_port":2379,"peer_port":2380},
+            "members":[],"ends":0,"is_ephemeral":false,"is_founding":true,"founded":0,"former_members":[],
+            "returning_members":{"nonce":18446744073709551615,"names":["b","c"]},
+            "is_superseded":false,"has_joined":false,"cluster_id":0,"environment_token":""}"#;
+        let node: Node = serde_json::from_str(stored).unwrap();
+        let returning = node.returning_members.unwrap();
+        assert_eq!(returning.nonce, u64::MAX);
+        assert_eq!(returning.names, ["b", "c"]);
+    }
+
+    #[test]
     fn a_renewal_that_names_no_members_keeps_the_known_ones() {
         let data_dir = tempfile::tempdir().unwrap();
         let folder = IdentityFolder::of_host(data_dir.path());

@@ -11,6 +11,7 @@ pub mod enroll;
 mod folder;
 mod keychain;
 pub mod local;
+pub mod records;
 mod unheard;
 mod wording;
 

@@ -54,6 +54,13 @@ impl Store {
         self.state.auth = Arc::new(auth);
     }
 
+    /// Replaces a notification rule that exists, or removes it.
+    pub fn replace_notification(&mut self, name: &str, rule: Option<&Bytes>) {
+        let revision = self.state.revision;
+        // This fails only if there is nothing to remove, or for a rule that no store would have accepted.
+        let _ = self.state.rules.set_notification(name, rule, revision);
+    }
+
     /// Replaces the old values of keys with placeholders, as a redaction does, but leaves no note of it.
     pub fn erase_old_values(&mut self, keys: &BTreeSet<&[u8]>, values: RedactionScope) {
         self.state.erase_old_values(keys, values);

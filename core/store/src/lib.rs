@@ -77,7 +77,7 @@ mod written;
 
 pub use alarm::{Alarm, AlarmKind, MAX_ALARMS};
 pub use auth::{
-    Access, Auth, AuthCommand, AuthError, AuthItem, KeySet, MAX_AUTH_BYTES, MAX_NAME_BYTES,
+    Access, Auth, AuthCommand, AuthError, AuthItem, Grant, KeySet, MAX_AUTH_BYTES, MAX_NAME_BYTES,
     MAX_ROLE_PERMISSIONS, MAX_USER_ROLES, Permission, PermissionKind, READ_ONLY_VARIABLES, ROOT, Role,
     Secret, SiteRole, User, WebRole, is_built_in_role,
 };

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use crate::command::{Put, TxnOp};
+use crate::command::Put;
 use crate::key::{KeyRange, prefix_range_end};
 use crate::record::Record;
 use crate::state::State;
@@ -18,17 +18,17 @@ const REVOKED_PREFIX: &str = "/_cfgstore/env/revoked/";
 const FORMAT_VERSION: &[u8] = b"1";
 
 /// Returns the write that releases `scope`: a variable's key, an environment's folder, or all variables if it is empty.
-pub fn release_variables(scope: &str) -> TxnOp {
+pub fn release_variables(scope: &str) -> Put {
     put_record(format!("{RELEASED_PREFIX}{scope}"))
 }
 
 /// Returns the write which records that a user has lost its grant of an environment.
-pub fn record_revocation(user: &str, environment: &str) -> TxnOp {
+pub fn record_revocation(user: &str, environment: &str) -> Put {
     put_record(format!("{REVOKED_PREFIX}{user} {environment}"))
 }
 
-fn put_record(key: String) -> TxnOp {
-    TxnOp::Put(Put::new(key.into(), Bytes::from_static(FORMAT_VERSION)))
+fn put_record(key: String) -> Put {
+    Put::new(key.into(), Bytes::from_static(FORMAT_VERSION))
 }
 
 impl State {

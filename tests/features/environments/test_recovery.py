@@ -65,7 +65,7 @@ def test_restores_with_and_without_the_recovery_key(world):
     wrong.write_bytes(base64.b64encode(os.urandom(32)))
     assert "exists" in refusal(old, "env", "recovery-key", wrong)
     assert "env recovery-key" in status(old) and "env recovery-key" in old.ctl("cluster", "status")
-    unsealed = old.ctl("backup", "create").strip()
+    unsealed = shutil.copy(old.ctl("backup", "create").strip(), world.dir)
     old.ctl("env", "recovery-key", key)
     assert "recovery" not in status(old) and key.stat().st_mode & 0o777 == 0o600
     old.ctl("env", "rotate", PROD)
@@ -117,7 +117,7 @@ def test_a_team_goes_on_without_its_recovery_key(world):
 
 def test_a_renamed_member_keeps_the_grants_and_a_found_key_must_be_saved(world):
     old, first, second = create(declare(world.store())), world.dir / "first", world.dir / "second"
-    backup, new = old.ctl("backup", "create").strip(), world.store()
+    backup, new = shutil.copy(old.ctl("backup", "create").strip(), world.dir), world.store()
     old.ctl("env", "recovery-key", first)
     old.kill()
     new.ctl("backup", "restore", backup, "--name", "renamed")

@@ -3,6 +3,7 @@
 import json
 import shutil
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from threading import Event
 
 import pytest
@@ -86,6 +87,13 @@ def test_a_stopped_store_and_a_newer_backup_know_of_a_deletion(world):
     assert restore(new, shutil.copy(file, copies))["kept"] == {"deleted_users": ["anna"]}
     assert users(new) == {"bob", "cleo"}
 
+    # A newer backup that is damaged gives way to the one before it.
+    damaged = copies / Path(backup(a)).name
+    damaged.write_bytes(b"\x1f\x8b damaged")
+    done = world.store().try_ctl("backup", "restore", copies / Path(file).name, "--yes")
+    assert "deleted users: anna" in done.stdout and f"{damaged} cannot be used" in done.stderr, done.stderr
+    (backups(a)[-1].parent / damaged.name).unlink()
+
     # The backup that has followed the deletion has the wrong value, so it is not chosen.
     assert json.loads(a.ctl("backup", "restore", "--prefix=/shop/", "--yes", "--json"))["file"] == file
     a.ctl("user", "delete", "bob")
@@ -97,15 +105,17 @@ def test_a_stopped_store_and_a_newer_backup_know_of_a_deletion(world):
 def test_a_later_backup_undoes_the_restore_of_an_earlier_one(world):
     a = world.store()
     add_users(a, "anna", "bob")
+    a.ctl("notify", "set", "audit", "--prefix=/shop/", "--dogstatsd")
     earlier = backup(a)
     add_users(a, "cleo")
     later = backup(a)
     a.ctl("user", "delete", "anna")
-    restore(a, earlier)
+    a.ctl("notify", "remove", "audit")
+    assert restore(a, earlier)["kept"]["notification_rules"] == ["audit"]
     assert users(a) == {"bob"}
     a.ctl("user", "delete", "bob")
     restore(a, later)
-    assert users(a) == {"cleo"}
+    assert users(a) == {"cleo"} and "audit" not in a.ctl("notify", "list")
 
 
 def test_a_prefix_needs_the_choice_of_variables_too(world):
@@ -144,6 +154,33 @@ def test_a_snapshot_jumps_and_members_that_are_restored_one_by_one_agree(world):
     peers = "--initial-cluster=x=http://127.0.0.1:1,y=http://127.0.0.1:2,z=http://127.0.0.1:3"
     x, y = (restored(name, peers, f"--name={name}", "--variables=backup") for name in "xy")
     assert x == y and x[0] > last and restored("z", peers, "--name=z")[1] != x[1]
+
+
+def test_several_members_undo_no_deletion_and_repeat_no_revision(world):
+    a, file = world.store(), world.dir / "snapshot.db"
+    add_users(a, "anna", "bob")
+    a.ctl("snapshot", "save", file)
+    a.ctl("user", "delete", "anna")
+    alone = "--initial-cluster=x=http://127.0.0.1:1"
+    several = f"{alone},y=http://127.0.0.1:2"
+
+    def restored(*options):
+        command = "snapshot", "restore", file, f"--data-dir={a.dir}", "--name=x", "--json", *options
+        return run(a.build / "cfgctl", *command, check=False)
+
+    a.stop()
+    moved = a.dir.rename(f"{a.dir}.1800000000")
+    said = restored(several).stderr
+    assert "deleted users: anna" in said and "only this member" in said and not a.dir.exists(), said
+    assert json.loads(restored(alone).stdout)["kept"] == {"deleted_users": ["anna"]}
+
+    # Only a store that was restored from the same snapshot, and has gone on, is left.
+    shutil.rmtree(moved)
+    shutil.rmtree(a.dir)
+    assert restored(several, "--bump-revision=1000000005", "--mark-compacted").returncode == 0
+    a.dir.rename(moved)
+    assert "--bump-revision 2000000000 --mark-compacted" in restored(several).stderr
+    assert restored(several, "--bump-revision=2000000000", "--mark-compacted").returncode == 0
 
 
 def test_a_working_cluster_follows_the_restore_and_hides_no_write(world):
@@ -223,8 +260,10 @@ def test_an_interrupted_restore_is_given_up_or_finishes_by_itself(world):
     for ended in command, a:
         ended.kill()
     eventually(lambda: f"{a.name} is restoring a backup" in b.try_ctl("user", "add", "x", "--no-password").stderr)
+    assert "is restoring a backup" in refusal(b, "put", "/shop/meanwhile", "1")
     a.start()
     eventually(lambda: b.ctl("put", "/shop/n", "3") and not (b.dir / "restore-token").exists())
+    assert "meanwhile" not in b.ctl("get", "/shop/", "--prefix", "--keys-only")
 
     # The command and the second member die after that member's answer.
     command = begin_restore(world, a, file, b)

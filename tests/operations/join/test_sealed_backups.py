@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 from features.environments.keys import PASSWORD, PROD, declare, master_keys, refusal, reveal
+from features.terminal.terminal import Terminal
 from harness import Host, World, eventually, run
 
 from operations.join.joining import add_host, add_member, create, token
@@ -120,13 +121,20 @@ def test_another_machine_needs_the_key_and_notices_every_change(world: World) ->
     assert NOT_SEALED in other.try_ctl(*restore, changed, with_key).stderr
     assert reveal(other) == PASSWORD
 
-    # The store knows since when it seals, and so does a folder with an earlier sealed backup.
+    # The store knows since when it seals, and so does an earlier sealed backup, in --backup-dir or beside the file.
     folder = world.dir / "downloads"
     folder.mkdir(mode=0o700)
     substitute = shutil.copy(unsealed, folder / backup(a).name)
     for command in restore, (*restore, "--prefix=/other/"), ("backup", "verify"):
         assert "may have replaced it" in refusal(a, *command, substitute)
-    shutil.copy(sealed, folder)
+    elsewhere = world.dir / "elsewhere"
+    elsewhere.mkdir(mode=0o700)
+    shutil.copy(sealed, elsewhere)
+    other.flags += [f"--backup-dir={elsewhere}", "--backup-interval=0"]
+    other.restart()
+    for command in restore, (*restore, "--prefix=/other/"), ("backup", "verify"), ("migrate", "--from"):
+        assert "may have replaced it" in refusal(other, *command, substitute, with_key)
+    shutil.move(elsewhere / sealed.name, folder)
     assert "may have replaced it" in refusal(other, *restore, substitute, with_key)
     a.ctl("backup", "verify", unsealed)
     a.ctl("snapshot", "save", world.dir / "snapshot")
@@ -140,6 +148,29 @@ def test_another_machine_needs_the_key_and_notices_every_change(world: World) ->
     run("sh", "-c", 'cat "$0" | "$1" backup verify /dev/stdin "$2"', sealed, a.build / "cfgctl", with_key, env=a.env())
 
 
+def test_a_newer_backup_needs_its_key_and_counts_only_if_it_is_sealed(world: World) -> None:
+    a, key, folder = declare(world.store()), world.dir / "key", world.dir / "copies"
+    folder.mkdir(mode=0o700)
+    for name in "anna", "bob":
+        a.ctl("user", "add", name, "--no-password")
+    unsealed = shutil.copy(backup(a), folder)
+    a.ctl("env", "recovery-key", key)
+    sealed = shutil.copy(backup(a), folder)
+    a.ctl("user", "delete", "anna")
+    shutil.copy(backup(a), folder)
+    a.ctl("user", "delete", "bob")
+    a.ctl("snapshot", "save", planted := folder / backup(a).name)
+
+    new = world.store()
+    done = new.try_ctl("backup", "restore", sealed, "--yes", "--json", f"--recovery-key={key}")
+    assert json.loads(done.stdout)["kept"]["deleted_users"] == ["anna"]
+    assert f"{planted} cannot be used (it is not sealed" in done.stderr
+
+    planted.unlink()
+    said = refusal(world.store(), "backup", "restore", unsealed, "--yes")
+    assert "may have revocations" in said and "--recovery-key" in said
+
+
 def test_without_the_key_an_unsealed_backup_restores_with_a_new_ca(world: World) -> None:
     a, new = create(world.store()), world.store()
     web = add_host(a, world.store())
@@ -147,6 +178,11 @@ def test_without_the_key_an_unsealed_backup_restores_with_a_new_ca(world: World)
     file = backup(a)
     a.remove()
     assert "join again" in new.try_ctl("backup", "verify", file).stderr
+    terminal = Terminal([str(new.build / "cfgctl"), "backup", "restore", str(file)], new.env(), world.dir, 60, 500)
+    world.callback(terminal.close)
+    terminal.wait_for("[y/N]")
+    terminal.send("n\r")
+    assert terminal.wait() != 0 and "--recovery-key" in terminal.text() and not (new.dir / "set-aside").exists()
     done = new.try_ctl("backup", "restore", file)
     assert done.returncode == 0 and "new CA" in done.stderr and "cfgctl join" in done.stderr, done.stderr
     new.ctl("put", "/shop/n", "2")

@@ -12,6 +12,7 @@
 //! environments and encryption keys, and for variables if the user wants the current ones. Nothing here reads a file or
 //! a clock.
 
+mod notifications;
 mod permissions;
 mod protections;
 mod records;
@@ -26,7 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::master::MasterKeys;
-use cfgstore_store::{Record, State, Store, TxnOp, record_revocation};
+use cfgstore_store::{Record, State, Store, record_revocation};
 use serde::Serialize;
 
 pub(crate) use variables::differences;
@@ -52,6 +53,8 @@ pub enum KeptChange {
     NarrowedRoles,
     /// Prefixes that have become protected, or more strictly so.
     ProtectedPrefixes,
+    /// Notification rules that were deleted or changed.
+    NotificationRules,
     /// Tokens that were revoked, or have ended.
     EndedTokens,
     /// Users with a login that has ended.
@@ -180,6 +183,7 @@ pub(crate) fn merge(store: &mut Store, later: &Later<'_>, time_unix_ms: i64, kep
     store.overwrite(time_unix_ms, COMMENT, present.feature_level(), &writes.values);
     erasure.apply(store);
     store.replace_auth(auth);
+    notifications::follow_changes(sides, store, kept);
 }
 
 /// Records in the merged `store` which grants of the `backup` were revoked from hosts, and repeats the records that the
@@ -196,12 +200,11 @@ pub(crate) fn record_revocations(store: &mut Store, backup: &State, present: &St
         let since_backup = recorded
             .iter()
             .filter(|(_, revision)| *revision > backup.revision());
-        revoked.extend(since_backup.map(|(environment, _)| environment.as_str()));
+        revoked.extend(since_backup.map(|(environment, _)| environment.clone()));
 
         for environment in revoked.difference(&permissions::decrypted_environments(merged.auth(), user)) {
-            if let TxnOp::Put(put) = record_revocation(name, environment) {
-                writes.insert(put.key, Some(put.value));
-            }
+            let put = record_revocation(name, environment);
+            writes.insert(put.key, Some(put.value));
         }
     }
     store.overwrite(time_unix_ms, COMMENT, present.feature_level(), &writes);

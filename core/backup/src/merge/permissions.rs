@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use cfgstore_client::environment::Name;
-use cfgstore_common::namespace::ENVIRONMENT_PREFIX;
-use cfgstore_store::{Auth, KeyRange, Permission, PermissionKind, Role, User};
+use cfgstore_store::{Auth, Grant, KeyRange, Permission, PermissionKind, Role, User};
 
 /// Returns the permissions of the backup's role, each limited to what the present role allows. One that the base lacks
 /// cannot have been revoked, and stays whole.
@@ -52,22 +51,24 @@ fn overlap(old: &Permission, new: &Permission) -> Option<Permission> {
     Some(Permission { kind, key, range_end })
 }
 
-/// Returns the environment to whose secrets a permission is the grant, which is one on a key such as
-/// `/_cfgstore/env/reveal/shop/prod`.
+/// Returns the environment to whose secrets a permission is the grant.
 fn granted_environment(permission: &Permission) -> Option<&str> {
-    if !permission.range_end.is_empty() {
-        return None;
-    }
-    let grant = str::from_utf8(permission.key.strip_prefix(ENVIRONMENT_PREFIX)?).ok()?;
-    grant.split_once('/').map(|(_, environment)| environment)
+    Grant::of(permission).map(|(_, environment)| environment)
 }
 
 /// Returns the environments whose secrets a user may decrypt on its host.
-pub(super) fn decrypted_environments<'a>(auth: &'a Auth, user: &User) -> BTreeSet<&'a str> {
-    let roles = user.roles.iter().filter_map(|role| auth.role(role));
-    let permissions = roles.flat_map(Role::permissions);
-    let grants = permissions.filter(|permission| permission.key.starts_with(b"/_cfgstore/env/decrypt/"));
-    grants.filter_map(granted_environment).collect()
+pub(super) fn decrypted_environments(auth: &Auth, user: &User) -> BTreeSet<String> {
+    let environments = Grant::Decrypt.environments(auth, &user.roles);
+    environments.iter().map(Name::to_string).collect()
+}
+
+/// Returns whether a permission is one with which the programs under an access rule get one of these environments.
+pub(super) fn serves_access_rule(permission: &Permission, environments: &[&Name]) -> bool {
+    let only_reads = match Grant::of(permission) {
+        Some((grant, _)) => grant == Grant::Offer,
+        None => permission.kind == PermissionKind::Read,
+    };
+    only_reads && belongs_to(permission, environments)
 }
 
 /// Returns whether a permission is a grant of one of these environments, or covers only keys of one.

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use cfgstore_common::namespace::INVITE_PREFIX;
+use cfgstore_join::records::{Identity, JoinStage, TokenRecord, read_record};
 use cfgstore_join::{Authorities, Kind};
 use cfgstore_store::{Record, State};
 
 use super::{Kept, KeptChange, Sides, Writes, value_of};
-use crate::join_records::{self, AUTHORITIES, IDENTITIES, Identity, TOKENS, Token, UNHEARD};
+use crate::join_records::{self, AUTHORITIES, IDENTITIES, TOKENS, UNHEARD};
 
 /// Returns the roles of the tokens that were added since the backup, and stay.
 pub(super) fn keep_tokens_and_identities(
@@ -21,8 +22,9 @@ pub(super) fn keep_tokens_and_identities(
     }
     for record in follow_changes(sides, &join_records::key(IDENTITIES, ""), writes) {
         // A machine is reported with its user.
-        let identity: Identity = join_records::parse(record);
-        if identity.kind == Kind::User {
+        if let Some(identity) = read_record::<Identity>(sides.backup, record.key())
+            && identity.kind == Kind::User
+        {
             kept.add(KeptChange::EndedLogins, identity.name);
         }
     }
@@ -55,7 +57,7 @@ fn follow_changes<'a>(sides: Sides<'a>, prefix: &[u8], writes: &mut Writes<'_>) 
 }
 
 fn newest_authority(state: &State) -> Option<String> {
-    let authorities: Authorities = join_records::parse(join_records::folder(state, AUTHORITIES).first()?);
+    let authorities: Authorities = read_record(state, &join_records::key(AUTHORITIES, ""))?;
     Some(authorities.newest_fingerprint().to_owned())
 }
 
@@ -69,18 +71,18 @@ fn add_joined_machines(sides: Sides<'_>, writes: &mut Writes<'_>, kept: &mut Kep
         }
         // A container joins again with each start, so it needs its token.
         let token_key = join_records::key(TOKENS, &identity.token);
-        if identity.is_ephemeral()
+        if join_records::is_ephemeral(&identity)
             && is_new(&token_key)
-            && let Some(token) = sides.present.get(&token_key)
+            && let Some(token) = read_record::<TokenRecord>(sides.present, &token_key)
         {
             writes.copy(sides.present, &token_key);
-            roles.extend(join_records::parse::<Token>(token).roles);
+            roles.extend(token.roles);
         }
         if is_new(record.key()) {
             writes.copy(sides.present, record.key());
             // Each restore gives the members new keys, so a new record need not be a new machine.
-            let user = identity.machine_user().unwrap_or_default();
-            if identity.stage == "joined" && sides.base.auth().user(&user).is_none() {
+            let user = identity.user();
+            if identity.stage == JoinStage::Joined && sides.base.auth().user(&user).is_none() {
                 kept.add(KeptChange::JoinedMachines, identity.name);
             }
         }

@@ -3,9 +3,10 @@
 use cfgstore_client::environment::{Stored, Text};
 use cfgstore_client::seal::master::DATA_KEYS_PREFIX;
 use cfgstore_common::namespace::REDACTION_KEY;
+use cfgstore_join::records::{Identity, TokenRecord};
 use cfgstore_store::{
     AuthCommand, Caller, Command, FeatureLevel, Permission, PermissionKind, RedactionScope, Secret,
-    prefix_range_end,
+    SetNotification, prefix_range_end,
 };
 
 use super::*;
@@ -16,6 +17,18 @@ const PASSWORD: &str = "/shop/env/PASSWORD";
 fn write(store: &mut Store, key: &str, value: Option<&[u8]>) {
     let writes = BTreeMap::from([(Bytes::from(key.to_owned()), value.map(Bytes::copy_from_slice))]);
     store.overwrite(0, "", FeatureLevel::SUPPORTED, &writes);
+}
+
+/// Writes a record whose other fields have their defaults.
+fn write_record<T: Default + serde::Serialize>(store: &mut Store, key: &str, fields: &str) {
+    let mut record = serde_json::to_value(T::default()).unwrap();
+    let fields: serde_json::Map<String, serde_json::Value> = serde_json::from_str(fields).unwrap();
+    record.as_object_mut().unwrap().extend(fields);
+    write(
+        store,
+        &format!("/_cfgstore/join/{key}"),
+        Some(record.to_string().as_bytes()),
+    );
 }
 
 /// A key that ends with a slash is a prefix.
@@ -80,6 +93,15 @@ fn run(store: &mut Store, masters: &MasterKeys, steps: &str) {
         match words[..] {
             ["put", key, value] => write(store, key, Some(value.as_bytes())),
             ["del", key] => write(store, key, None),
+            ["identity", key, fields] => write_record::<Identity>(store, &format!("key/{key}"), fields),
+            ["token", id, fields] => write_record::<TokenRecord>(store, &format!("token/{id}"), fields),
+            ["notify", name, ..] => {
+                let command = Command::SetNotification(SetNotification {
+                    name: name.to_owned(),
+                    rule: words.get(2).map(|rule| Bytes::copy_from_slice(rule.as_bytes())),
+                });
+                store.apply(0, &Caller::internal(), &command).unwrap();
+            }
             ["environment", name] => {
                 write(store, &format!("/_cfgstore/env/declared/{name}"), Some(b"1"));
                 write(store, &format!("/{name}/env/"), Some(b"{}"));
@@ -145,6 +167,10 @@ fn fact(state: &State, masters: &MasterKeys, question: &str) -> String {
             .protections_of(key.as_bytes())
             .next()
             .map(|rule| rule.approvals.to_string()),
+        ("notifies", name) => {
+            let found = state.notifications().find(|(other, _)| *other == name);
+            found.map(|(_, notification)| text(&notification.rule))
+        }
         ("get", key) => value_of(state, key.as_bytes()).map(text),
         ("lines", key) => {
             value_of(state, key.as_bytes()).map(|value| text(value).lines().count().to_string())
@@ -209,7 +235,7 @@ fn check(
 const TEAM: &str =
     "user root r1, grant root root, user anna a1, role shop, permit shop rw /shop/, grant anna shop";
 const SHOP: &str = "environment shop, rotate shop";
-const WEB: &str = r#"put /_cfgstore/join/key/w {"kind":"host","name":"web"}, user host:web -"#;
+const WEB: &str = r#"identity w {"kind":"host","name":"web"}, user host:web -"#;
 const BLOG: &str = "environment blog, put /blog/env/A \"1\", role reveal, permit reveal r /_cfgstore/env/reveal/blog, grant anna reveal";
 
 /// The steps before the backup, those after it, and the facts after a restore with the backup's variables.
@@ -233,6 +259,11 @@ const CASES: &[(&[&str], &[&str], &str)] = &[
     (&[], &["protect /shop/ 1"], "approvals /shop/a = 1"),
     (&["protect /a/ 1, protect /b/ 2"], &["protect /a/ 2, protect /b/ 1"], "approvals /a/x = 2, approvals /b/x = 2"),
     (&["protect /shop/ 1"], &["del /_cfgstore/protect//shop/"], "approvals /shop/a = 1"),
+    // No change goes to a receiver that was withdrawn.
+    (&["notify a one, notify b one, notify c one"], &["notify a, notify b two, notify d one"], "notifies a = -, notifies b = two, notifies c = one, notifies d = -"),
+    // The programs under an access rule keep their environment, and the role gains nothing else.
+    (&[SHOP], &["role php, permit php r /_cfgstore/env/offer/shop, permit php r /_cfgstore/env/reveal/shop, permit php r /shop/env/, permit php r /b/"], "may php = Read /_cfgstore/env/offer/shop+Read /shop/env/"),
+    (&[SHOP, "role php"], &["permit php r /shop/env/"], "may php = "),
     // Nobody is locked out.
     (&[], &[TEAM, "enable"], "enabled = true, password root = r1, roles anna = shop, may shop = ReadWrite /shop/"),
     (&[], &[TEAM, "put /_cfgstore/join/ca {}, enable"], "enabled = false"),
@@ -241,11 +272,11 @@ const CASES: &[(&[&str], &[&str], &str)] = &[
     // Tokens, logins, invitations and machines.
     (&["put /_cfgstore/join/token/t {}"], &["del /_cfgstore/join/token/t"], "get /_cfgstore/join/token/t = -"),
     (&["put /_cfgstore/join/token/t {}"], &[r#"put /_cfgstore/join/token/t {"uses":1}"#], r#"get /_cfgstore/join/token/t = {"uses":1}"#),
-    (&[], &[r#"put /_cfgstore/join/token/t {}, put /_cfgstore/join/key/l {"kind":"user"}"#], "get /_cfgstore/join/token/t = -, get /_cfgstore/join/key/l = -"),
+    (&[], &[r#"put /_cfgstore/join/token/t {}, identity l {"kind":"user"}"#], "get /_cfgstore/join/token/t = -, get /_cfgstore/join/key/l = -"),
     (&["put /_cfgstore/invite/i open"], &["put /_cfgstore/invite/i revoked"], "get /_cfgstore/invite/i = revoked"),
     (&[WEB], &["del /_cfgstore/join/key/w, -user host:web"], "get /_cfgstore/join/key/w = -, roles host:web = -"),
     (&[], &[WEB, "role new, permit new r /a/, grant host:web new"], "lines /_cfgstore/join/key/w = 1, roles host:web = new, may new = Read /a/"),
-    (&[], &[r#"put /_cfgstore/join/key/c {"kind":"host","token":"t","forget_after_secs":60}, put /_cfgstore/join/token/t {"roles":["new"]}, role new"#], "lines /_cfgstore/join/token/t = 1, may new = "),
+    (&[], &[r#"identity c {"kind":"host","token":"t","forget_after_secs":60}, token t {"roles":["new"]}, role new"#], "lines /_cfgstore/join/token/t = 1, may new = "),
     // Keys and values.
     (&[SHOP, "secret one"], &["rotate shop, secret two"], "secret = one, lines /_cfgstore/env/keys/shop = 2"),
     (&["put /_cfgstore/env/master first"], &["put /_cfgstore/env/master first\nsecond"], "lines /_cfgstore/env/master = 2"),

@@ -1,15 +1,15 @@
 //! Merges the users and roles.
 //!
 //! A person or a program gets only what both states allow. A machine that has joined keeps its present rights, because
-//! its sites run on them.
+//! its sites run on them. Likewise, the role of an access rule keeps the environments that it was granted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cfgstore_client::environment::Name;
 use cfgstore_join::HOST_USER_PREFIX;
-use cfgstore_store::{AuthItem, Permission, READ_ONLY_VARIABLES, ROOT, User};
+use cfgstore_store::{AuthItem, Grant, Permission, READ_ONLY_VARIABLES, ROOT, Role, State, User};
 
-use super::permissions::{belongs_to, narrowed};
+use super::permissions::{belongs_to, narrowed, serves_access_rule};
 use super::{Kept, KeptChange, Sides};
 use crate::join_records::{self, AUTHORITIES};
 
@@ -75,7 +75,8 @@ impl Merger<'_> {
         let base = self.sides.base.auth();
         let present = self.sides.present.auth();
         let identities = join_records::identities(self.sides.present);
-        let machines = BTreeSet::from_iter(identities.filter_map(|(_, identity)| identity.machine_user()));
+        let machines =
+            BTreeSet::from_iter(identities.filter_map(|(_, identity)| join_records::machine_user(&identity)));
         let keeps_additions = |name: &str| self.keeps_all_additions || machines.contains(name);
 
         let mut users = BTreeMap::new();
@@ -140,6 +141,16 @@ impl Merger<'_> {
         !role.permissions().is_empty() && role.permissions().iter().all(belongs)
     }
 
+    /// Returns the backup's environments whose secrets the access rules with this role have got since.
+    fn newly_offered_environments(&self, role: &str) -> Vec<&Name> {
+        let is_offered =
+            |state: &State, environment: &Name| Grant::Offer.is_held(state.auth(), &[role], environment);
+        let environments = self.sides.backup.environments();
+        environments
+            .filter(|name| is_offered(self.sides.present, name) && !is_offered(self.sides.base, name))
+            .collect()
+    }
+
     fn merge_roles(
         &self,
         users: &BTreeMap<String, User>,
@@ -173,8 +184,12 @@ impl Merger<'_> {
                 roles.insert(name.to_owned(), now.permissions().to_vec());
                 continue;
             }
+            let offered = self.newly_offered_environments(name);
             for permission in now.permissions() {
-                if belongs_to(permission, self.additions.environments) {
+                let is_new = |role: &Role| !role.permissions().contains(permission);
+                let is_for_rule =
+                    serves_access_rule(permission, &offered) && base.role(name).is_none_or(is_new);
+                if is_for_rule || belongs_to(permission, self.additions.environments) {
                     let permissions = roles.entry(name.to_owned()).or_default();
                     permissions.retain(|other| other.keys() != permission.keys());
                     permissions.push(permission.clone());

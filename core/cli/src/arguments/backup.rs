@@ -161,7 +161,7 @@ pub struct Restore {
     /// no client sees the revision fall. Requires --mark-compacted. Use the same amount for all members
     ///
     /// With 0, a snapshot of cfgstore jumps by itself: to a revision from the clock, or by a billion with
-    /// --initial-cluster. One of etcd does not.
+    /// several members in --initial-cluster. One of etcd does not.
     ///
     /// Include the bumps of earlier restores since the snapshot. A billion covers a week of 1,600 writes per
     /// second. Keys keep their own revisions.

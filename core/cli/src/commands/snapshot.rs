@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
 
-use cfgstore_backup::{Present, RevisionJump, StoreOverview, default_dir, read_recovery_key};
+use cfgstore_backup::{Keys, Present, RevisionJump, StoreOverview, default_dir};
 use cfgstore_client::seal::master::MasterKeys;
 use cfgstore_client::{Client, cause};
 use cfgstore_etcd_snapshot::{Loaded, SnapshotFile};
@@ -20,11 +20,11 @@ use crate::clients::connect_without_starting;
 use crate::failure::Failure;
 use crate::output::{Output, human_bytes};
 use crate::print::restore::{
-    describe_kept, warn_if_unsealed, warn_of_encryption_keys, warn_of_unknown_changes,
+    describe_changes, describe_kept, warn_if_unsealed, warn_of_encryption_keys, warn_of_unknown_changes,
 };
 use crate::progress::Progress;
 use crate::steps::local::read_master_keys;
-use crate::steps::restore::{Keys, merge};
+use crate::steps::restore::merge;
 
 pub async fn run(
     connection: &Connection,
@@ -45,7 +45,7 @@ pub async fn run(
             recovery_key,
         } => {
             let keys = read_master_keys(connection, recovery_key.as_deref())?;
-            status(&file, skip_hash_check, &keys, output)
+            status(&file, skip_hash_check, &keys.all(), output)
         }
         SnapshotCommand::Restore(restore) => {
             let data_dir = connection.data_dir.as_deref();
@@ -116,34 +116,29 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
         ));
     }
     check_export_folder(data_dir).map_err(io_failure("create", data_dir))?;
-    let recovery_key = restore
-        .recovery_key
-        .as_deref()
-        .map(read_recovery_key)
-        .transpose()?;
+    let keys = Keys::read(restore.recovery_key.as_deref())?;
     let config = member_config(restore, data_dir)?;
     let progress = Progress::spinner(output, "Reading the snapshot");
-    let keys = recovery_key.clone().unwrap_or_default();
-    let (manifest, snapshot) = cfgstore_backup::open(&restore.file, restore.skip_hash_check, &keys)?;
-    let loaded = snapshot.load()?;
-    drop((snapshot, progress));
-    cfgstore_backup::refuse_substitute(&manifest, &loaded, &restore.file, None)?;
-    warn_if_unsealed(&manifest, &restore.file, &keys);
-    let keys = Keys {
-        recovery_key,
-        local: Default::default(),
+    let host = StoreOverview {
+        data_dir: data_dir.to_owned(),
+        backup_dir: default_dir(data_dir),
+        ..StoreOverview::default()
     };
-    // Each member of a cluster has other backups, and all must get the same store.
-    let mut present = Present::default();
-    if restore.initial_cluster.is_none() {
-        let host = StoreOverview {
-            data_dir: data_dir.to_owned(),
-            backup_dir: default_dir(data_dir),
-            ..StoreOverview::default()
-        };
-        present = Present::find(&loaded, &restore.file, &host, &keys.all())?;
-    }
-    let jump = choose_jump(restore, &loaded, &present);
+    let backup = cfgstore_backup::load(&restore.file, restore.skip_hash_check, &keys, Some(&host))?;
+    drop(progress);
+    warn_if_unsealed(&backup);
+    let loaded = backup.loaded;
+    let present = Present::find(&loaded, &restore.file, &host, backup.own_store, &keys.all())?;
+    let has_peers = matches!(&config.bootstrap, Bootstrap::New { members, .. } if members.len() > 1);
+    let jump = choose_jump(restore, &loaded, &present, has_peers);
+    // Each member of a cluster knows other things of the time since the snapshot, and all must get the same store.
+    let nothing = Present::default();
+    let merged = if has_peers {
+        check_harmless(&loaded, &present, jump.as_ref(), &keys)?;
+        &nothing
+    } else {
+        &present
+    };
     if jump.is_none() && (restore.initial_cluster.is_some() || loaded.source.cluster_id != 0) {
         output.warn(
             "warning: revisions will repeat if the store has gone on since this snapshot, so restart etcd's clients, which \
@@ -152,7 +147,7 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
     }
     let is_cluster = false;
     let mut variables = restore.variables;
-    let (mut restored, kept) = merge(loaded, &present, &mut variables, is_cluster, &keys)?;
+    let (mut restored, kept) = merge(loaded, merged, &mut variables, is_cluster, &keys)?;
 
     let progress = Progress::spinner(output, "Writing the data directory");
     let member = restored.write(jump.unwrap_or(RevisionJump::By(0)), &config)?;
@@ -215,17 +210,57 @@ fn member_config(restore: &Restore, data_dir: &Path) -> Result<MemberConfig, Fai
 }
 
 /// Returns how many revisions the restored store skips, or `None` if it goes on from the snapshot's last one.
-fn choose_jump(restore: &Restore, loaded: &Loaded, present: &Present) -> Option<RevisionJump> {
+fn choose_jump(
+    restore: &Restore,
+    loaded: &Loaded,
+    present: &Present,
+    has_peers: bool,
+) -> Option<RevisionJump> {
     if restore.bump_revision > 0 {
         return Some(RevisionJump::By(restore.bump_revision));
     }
+    let is_of_etcd = loaded.source.cluster_id == 0;
     // Members that are restored one by one must agree, so neither a clock nor their other files may count.
-    if restore.initial_cluster.is_some() {
-        let is_of_etcd = loaded.source.cluster_id == 0;
+    if has_peers {
         return (!is_of_etcd).then_some(RevisionJump::By(REVISION_BUMP));
     }
-    let jumps = loaded.asks_for_jump || present.source().is_some();
+    let jumps = loaded.asks_for_jump
+        || present.source().is_some()
+        || (restore.initial_cluster.is_some() && !is_of_etcd);
     jumps.then_some(RevisionJump::Beyond(present.highest_revision()))
+}
+
+/// Fails if this machine knows that the snapshot, as it is, would undo a withdrawal or repeat revisions.
+fn check_harmless(
+    loaded: &Loaded,
+    present: &Present,
+    jump: Option<&RevisionJump>,
+    keys: &Keys,
+) -> Result<(), Failure> {
+    let Some(source) = present.source().map(Path::display) else {
+        return Ok(());
+    };
+    let withdrawals = describe_changes(&present.withdrawals(loaded, &keys.all()));
+    if !withdrawals.is_empty() {
+        let message = cause!(
+            "nothing is restored, because a restore on several members would undo what {source} has: {}",
+            withdrawals.join("; ")
+        );
+        return Err(Failure::invalid(message.hint(
+            "repeat the command with only this member in --initial-cluster, which keeps that. Then start it, and add \
+             the others with `cfgctl member add`; see docs/other/snapshots.md#restore-one-member-and-add-the-others",
+        )));
+    }
+
+    let used = present.highest_revision().abs_diff(loaded.source.revision);
+    if matches!(jump, Some(RevisionJump::By(amount)) if *amount < used) {
+        let enough = (used + REVISION_BUMP / 2).next_multiple_of(REVISION_BUMP);
+        let message = cause!("nothing is restored, because the cluster would repeat revisions of {source}");
+        return Err(Failure::invalid(message.hint(format!(
+            "restore every member with --bump-revision {enough} --mark-compacted"
+        ))));
+    }
+    Ok(())
 }
 
 fn trimmed(url: &str) -> String {

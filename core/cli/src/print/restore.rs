@@ -8,8 +8,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use cfgstore_backup::{Kept, KeptChange, Manifest, Present, Unreadable, is_named_as_snapshot};
-use cfgstore_client::seal::master::MasterKeys;
+use cfgstore_backup::{Kept, KeptChange, LoadedBackup, Manifest, Present, Unreadable};
 use cfgstore_common::join_abbreviated;
 use cfgstore_join::{HOST_USER_PREFIX, Node};
 use cfgstore_links::file;
@@ -20,22 +19,15 @@ use crate::output::Output;
 /// The warning for a file that may have been put in the place of a sealed backup.
 pub const UNSEALED_BACKUP: &str = "this backup is not sealed, so nothing proves that it is genuine; trust it only if it was taken before your store began to seal them";
 
-/// Returns whether [`UNSEALED_BACKUP`] applies. Anybody can write an unsealed file with any date, and earlier backups
-/// must stay usable, so only the operator can tell. Somebody without a master key expects no seal, and neither does
-/// somebody who names a snapshot.
-pub fn may_be_substitute(manifest: &Manifest, path: &Path, keys: &MasterKeys) -> bool {
-    !manifest.is_sealed && !keys.is_empty() && !is_named_as_snapshot(path)
-}
-
-/// Warns if the file [may be a substitute](may_be_substitute) for a sealed backup.
-pub fn warn_if_unsealed(manifest: &Manifest, path: &Path, keys: &MasterKeys) {
-    if may_be_substitute(manifest, path, keys) {
+/// Warns if the file may be a substitute for a sealed backup.
+pub fn warn_if_unsealed(backup: &LoadedBackup) {
+    if backup.may_be_substitute {
         crate::stderr::say(&format!("warning: {UNSEALED_BACKUP}"));
     }
 }
 
-/// Says what the hosts must do if the cluster in the folder `staged` has got a new CA.
-pub fn warn_of_new_ca(manifest: &Manifest, staged: &Path, output: &mut Output) {
+/// Says what the hosts must do if the cluster in the folder `staged` has got a new CA, and returns whether it has.
+pub fn warn_of_new_ca(manifest: &Manifest, staged: &Path, output: &mut Output) -> bool {
     if let Some(saved) = &manifest.keychain
         && let Some(saved_ca) = saved.authorities.certificates().next()
         && let Ok(restored) = cfgstore_join::IdentityFolder::of_host(staged).keychain()
@@ -46,7 +38,9 @@ pub fn warn_of_new_ca(manifest: &Manifest, staged: &Path, output: &mut Output) {
              until it runs `cfgctl join` with a new token, and people must log in again. To keep the CA, restore with \
              --recovery-key FILE",
         );
+        return true;
     }
+    false
 }
 
 /// Names the secrets that a restored store cannot decrypt, and says if it goes back to a replaced master key.
@@ -69,9 +63,11 @@ pub fn warn_of_encryption_keys(restore: &cfgstore_backup::Restore, output: &mut 
 
 /// Warns of the changes since the backup that the restore undoes, because nothing on this machine knows of them.
 pub fn warn_of_unknown_changes(restore: &cfgstore_backup::Restore, present: &Present, output: &mut Output) {
+    let known = present.source().unwrap_or(Path::new("the backup")).display();
     for Unreadable { path, reason } in &present.unreadable {
         output.warn(&format!(
-            "warning: {} cannot be read, so nothing is kept from it: {reason}",
+            "warning: {} cannot be used ({reason}), so the restore undoes the deletions, revocations and rotations \
+             that only it has; afterwards, repeat those since {known}",
             path.display()
         ));
     }
@@ -94,6 +90,15 @@ pub fn warn_of_unknown_changes(restore: &cfgstore_backup::Restore, present: &Pre
 
 /// Returns the lines that say which changes since the backup a restore has kept.
 pub fn describe_kept(kept: &Kept) -> Vec<String> {
+    let mut lines = Vec::from_iter(describe_changes(kept).iter().map(|change| format!("  {change}")));
+    if !lines.is_empty() {
+        lines.insert(0, "Kept from after the backup:".to_owned());
+    }
+    lines
+}
+
+/// Describes each kind of change, with the names that it concerns.
+pub fn describe_changes(kept: &Kept) -> Vec<String> {
     let mut lines = Vec::new();
     for (change, names) in &kept.0 {
         let label = match change {
@@ -104,6 +109,7 @@ pub fn describe_kept(kept: &Kept) -> Vec<String> {
             KeptChange::DeletedRoles => "deleted roles",
             KeptChange::NarrowedRoles => "narrowed roles",
             KeptChange::ProtectedPrefixes => "the protection of",
+            KeptChange::NotificationRules => "deleted or changed notification rules",
             KeptChange::EndedTokens => "revoked or ended tokens",
             KeptChange::EndedLogins => "ended logins of",
             KeptChange::RemovedMachines => "removed machines",
@@ -113,10 +119,7 @@ pub fn describe_kept(kept: &Kept) -> Vec<String> {
             KeptChange::EncryptedKeys => "the encryption of",
             KeptChange::Variables => "the current variables",
         };
-        lines.push(format!("  {label}: {}", join_abbreviated(names.iter().cloned())));
-    }
-    if !lines.is_empty() {
-        lines.insert(0, "Kept from after the backup:".to_owned());
+        lines.push(format!("{label}: {}", join_abbreviated(names.iter().cloned())));
     }
     lines
 }

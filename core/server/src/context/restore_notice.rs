@@ -66,20 +66,21 @@ fn is_harmless(command: &Command) -> bool {
 }
 
 impl Context {
-    /// Returns the notice that stops this cluster, if there is one.
+    /// Returns the notice that stops this cluster, if there is one. Each write asks twice, so without a notice this is
+    /// only the lookup of one key.
     pub fn restore_notice(&self) -> Option<RestoreNotice> {
         self.config.node.as_ref()?;
         let notice: RestoreNotice =
             serde_json::from_slice(self.member.state().get(NOTICE_KEY)?.value()).ok()?;
+        if notice.version != VERSION || notice.cluster_id != self.cluster_id() {
+            return None;
+        }
         let is_from_member = self
             .member
             .members()
             .iter()
             .any(|member| member.id == notice.member_id);
-        if notice.version != VERSION || notice.cluster_id != self.cluster_id() || !is_from_member {
-            return None;
-        }
-        Some(notice)
+        is_from_member.then_some(notice)
     }
 
     /// Refuses a command while a restore is about to replace the cluster.

@@ -36,13 +36,13 @@ pub(super) fn release_deleted(state: &State, differences: &[Difference]) -> Vec<
 }
 
 /// Adds the write that makes the members send the records to their hosts.
-pub(super) fn with_signal(mut records: Vec<TxnOp>) -> Vec<TxnOp> {
+pub(super) fn with_signal(mut records: Vec<Put>) -> Vec<TxnOp> {
     if !records.is_empty() {
         let version = Put::new(
             Bytes::from_static(VERSION_KEY.as_bytes()),
             Bytes::from_static(b"1"),
         );
-        records.push(TxnOp::Put(version));
+        records.push(version);
     }
-    records
+    records.into_iter().map(TxnOp::Put).collect()
 }

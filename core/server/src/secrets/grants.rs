@@ -3,90 +3,22 @@
 //! Secrets are stored encrypted, so the permission to read their store keys yields only ciphertext. A reader also needs
 //! a [`Grant`].
 //!
-//! A grant is a role's permission on exactly one reserved store key, such as `/_cfgstore/env/reveal/shop/prod`. That
-//! key is never written. A permission on a range that contains it does not count, so a role for all keys has no grant.
-//! Because grants are ordinary permissions, they end with their users and roles, and backups contain them.
-//!
 //! An environment's *data keys* decrypt its secrets. A *member* has the store, and an *agent* serves a host without
 //! one. An *access rule* limits some local processes to some roles. A *site* is a directory of PHP scripts, whose unix
 //! user gets a built-in role for its environment.
 
-use std::collections::BTreeSet;
-
-use bytes::Bytes;
 use cfgstore_client::environment::Name;
-use cfgstore_store::{Auth, Caller, KeyRange, SiteRole, State, is_built_in_role, prefix_range_end};
+pub(crate) use cfgstore_store::Grant;
+use cfgstore_store::{Auth, Caller, KeyRange, SiteRole, State, prefix_range_end};
 
-/// A right to the secrets of one environment.
-#[derive(Clone, Copy)]
-pub(crate) enum Grant {
-    /// A host's agent gets the data keys, and so decrypts by itself.
-    Decrypt,
-    /// A host that has the data keys offers them to the local processes whose access rule names this role. A person or
-    /// a CI job with the same role gains nothing.
-    Offer,
-    /// A member decrypts values for the caller, who gets no keys.
-    Reveal,
-}
-
-impl Grant {
-    fn name(self) -> &'static str {
-        match self {
-            Grant::Decrypt => "decrypt",
-            Grant::Offer => "offer",
-            Grant::Reveal => "reveal",
-        }
+/// Returns whether a caller has a grant. While authentication is disabled, a local caller that may read the variables
+/// needs none.
+pub(crate) fn is_granted(grant: Grant, auth: &Auth, caller: &Caller, environment: &Name) -> bool {
+    if !auth.is_enabled() {
+        return is_local(caller) && may_read_variables(auth, caller, environment);
     }
-
-    /// Returns the reserved key whose permission stands for this grant.
-    pub fn key(self, environment: &Name) -> Bytes {
-        format!("{}{environment}", self.key_prefix()).into()
-    }
-
-    fn key_prefix(self) -> String {
-        format!("/_cfgstore/env/{}/", self.name())
-    }
-
-    /// Returns the role through which users get this grant.
-    pub fn role(self, environment: &Name) -> String {
-        format!("cfgstore:{}:{environment}", self.name())
-    }
-
-    /// Returns whether one of the roles has this grant.
-    pub fn is_held(self, auth: &Auth, roles: &[impl AsRef<str>], environment: &Name) -> bool {
-        let key = self.key(environment);
-        single_keys(auth, roles).any(|permitted| *permitted == key)
-    }
-
-    /// Returns the environments for which one of the roles has this grant, including deleted ones.
-    pub fn environments(self, auth: &Auth, roles: &[impl AsRef<str>]) -> BTreeSet<Name> {
-        let prefix = self.key_prefix();
-        single_keys(auth, roles)
-            .filter_map(|key| str::from_utf8(key).ok()?.strip_prefix(&prefix)?.parse().ok())
-            .collect()
-    }
-
-    /// Returns whether a caller has this grant. While authentication is disabled, a local caller that may read the
-    /// variables needs none.
-    pub fn is_granted_to(self, auth: &Auth, caller: &Caller, environment: &Name) -> bool {
-        if !auth.is_enabled() {
-            return is_local(caller) && may_read_variables(auth, caller, environment);
-        }
-        auth.access(caller)
-            .is_ok_and(|access| self.is_held(auth, access.roles(), environment))
-    }
-}
-
-/// Returns the keys on which the roles have a permission of their own. A built-in role never counts.
-fn single_keys<'a>(auth: &'a Auth, roles: &'a [impl AsRef<str>]) -> impl Iterator<Item = &'a Bytes> {
-    roles
-        .iter()
-        .filter(|name| !is_built_in_role(name.as_ref()))
-        .filter_map(|name| auth.role(name.as_ref()))
-        .flat_map(|role| role.permissions())
-        // An empty `range_end` makes a permission apply to a single key.
-        .filter(|permission| permission.range_end.is_empty())
-        .map(|permission| &permission.key)
+    auth.access(caller)
+        .is_ok_and(|access| grant.is_held(auth, access.roles(), environment))
 }
 
 /// Returns whether a caller may see an environment's secrets without having its keys.
@@ -99,7 +31,7 @@ pub(crate) fn has_reveal_access(state: &State, caller: &Caller, environment: &Na
         return false;
     }
     let is_root = auth.access(caller).is_ok_and(|access| access.is_root());
-    is_root || Grant::Reveal.is_granted_to(auth, caller, environment)
+    is_root || is_granted(Grant::Reveal, auth, caller, environment)
 }
 
 /// Returns whether a call came through a unix socket, or from the member itself. A call through the HTTP gateway, the

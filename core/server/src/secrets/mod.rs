@@ -338,7 +338,7 @@ impl Secrets {
             roles: None,
             ..caller.clone()
         };
-        grants::Grant::Decrypt.is_granted_to(state.auth(), &host, environment)
+        grants::is_granted(grants::Grant::Decrypt, state.auth(), &host, environment)
     }
 
     /// Returns the data keys for a host. `roles` are the roles in the host's `--local-access` rules, and the result

@@ -18,7 +18,7 @@ use crate::admission;
 use crate::auth;
 use crate::context::Context;
 use crate::secrets::Secrets;
-use crate::secrets::grants::{Grant, is_local};
+use crate::secrets::grants::{Grant, is_granted, is_local};
 
 /// Limits on the roles in a request, which stay in memory as long as the stream.
 const MAX_ROLES: usize = 1_024;
@@ -175,7 +175,7 @@ fn keys(secrets: &Secrets, state: &State, caller: &Caller, roles: &[String]) -> 
     pb::HostKeys {
         withheld: !auth.is_enabled() && !is_local(caller),
         ..secrets.data_keys_for_host(state, roles, auth.is_enabled(), |it| {
-            Grant::Decrypt.is_granted_to(auth, caller, it).then_some(true)
+            is_granted(Grant::Decrypt, auth, caller, it).then_some(true)
         })
     }
 }

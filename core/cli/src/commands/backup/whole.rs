@@ -10,15 +10,17 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use cfgstore_backup::{Kept, Manifest, Present, Restore, RevisionJump, StoreOverview, first_member};
-use cfgstore_backup::{keys_changed_after, load_local_master_keys, open_file, read_recovery_key};
+use cfgstore_backup::{
+    Kept, Keys, LoadedBackup, Manifest, Present, Restore, RevisionJump, StoreOverview, first_member,
+};
+use cfgstore_backup::{keys_changed_after, load_file};
 use cfgstore_client::{cause, host::HostPaths};
 use cfgstore_etcd_snapshot::Loaded;
 use cfgstore_join::local::RestoreRequest;
 use cfgstore_join::{HOST_USER_PREFIX, IdentityFolder};
 use cfgstore_os::Machine;
 use cfgstore_os::data_dir::{self, ReplaceScope, StagingPurpose};
-use cfgstore_replica::MemberConfig;
+use cfgstore_replica::{MemberConfig, StoredMember};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -32,8 +34,8 @@ use crate::print::restore::{
     warn_of_unknown_changes, warn_of_unreported_machines,
 };
 use crate::steps::local::{LocalServer, lock_file, lock_stopped_server, path_failure};
-use crate::steps::restore::{self, Keys};
-use crate::time;
+use crate::steps::restore;
+use crate::{question, time};
 
 /// The store is built again if access or variables have changed meanwhile, as they may during a question.
 const MAX_ATTEMPTS: usize = 5;
@@ -46,6 +48,8 @@ struct Source {
     path: PathBuf,
     manifest: Manifest,
     loaded: Loaded,
+    /// The present store, if it was read with the backup. Only the first attempt uses it.
+    own_store: Option<StoredMember>,
     keys: Keys,
     arguments: BackupRestore,
 }
@@ -82,11 +86,7 @@ pub async fn run(
         .file
         .as_ref()
         .and_then(|path| open_options.open(path).ok());
-    let recovery_key = arguments
-        .recovery_key
-        .as_deref()
-        .map(read_recovery_key)
-        .transpose()?;
+    let mut keys = Keys::read(arguments.recovery_key.as_deref())?;
 
     let (server, mut host) = connect_as_owner(connection).await?;
     let path = match &arguments.file {
@@ -111,27 +111,25 @@ pub async fn run(
         None
     };
 
-    let keys = Keys {
-        recovery_key,
-        local: load_local_master_keys(&host.data_dir),
-    };
+    keys.load_local(&host.data_dir);
     let skip_hash_check = false;
-    let (manifest, snapshot) = open_file(file, &path, &staging_root, skip_hash_check, &keys.all())
+    let backup = load_file(file, &path, &staging_root, skip_hash_check, &keys, Some(&host))
         .map_err(|error| Failure::invalid(error.message()))?;
+    warn_if_unsealed(&backup);
+    let LoadedBackup {
+        manifest,
+        loaded,
+        own_store,
+        ..
+    } = backup;
     let mut source = Source {
         path,
         manifest,
-        loaded: snapshot.load()?,
+        loaded,
+        own_store,
         keys,
         arguments,
     };
-    drop(snapshot);
-    cfgstore_backup::refuse_substitute(
-        &source.manifest,
-        &source.loaded,
-        &source.path,
-        Some(&host.data_dir),
-    )?;
 
     for attempt in 0..MAX_ATTEMPTS {
         let staged = source.stage(&host).await?;
@@ -146,7 +144,7 @@ pub async fn run(
             return source.report(&staged, &host, Some(others), output);
         }
         host = server.call("backups", &json!({})).await?;
-        source.keys.local = load_local_master_keys(&host.data_dir);
+        source.keys.load_local(&host.data_dir);
     }
     let message = cause!("nothing is restored, because users, rights or variables keep changing");
     Err(Failure::invalid(
@@ -161,7 +159,13 @@ impl Source {
 
     /// Builds the new store in the staging folder.
     async fn stage(&mut self, host: &StoreOverview) -> Result<StagedStore, Failure> {
-        let present = Present::find(&self.loaded, &self.path, host, &self.keys.all())?;
+        let present = Present::find(
+            &self.loaded,
+            &self.path,
+            host,
+            self.own_store.take(),
+            &self.keys.all(),
+        )?;
         let mut manifest = self.manifest.clone();
         present.update_manifest(&mut manifest, &host.data_dir);
         let is_cluster = manifest.keychain.is_some();
@@ -218,8 +222,7 @@ impl Source {
         output: &mut Output,
     ) -> Result<(), Failure> {
         let restored = &staged.restored;
-        warn_if_unsealed(&self.manifest, &self.path, &self.keys.all());
-        warn_of_new_ca(&self.manifest, &staged.folder.0, output);
+        let has_new_ca = warn_of_new_ca(&self.manifest, &staged.folder.0, output);
         warn_of_encryption_keys(restored, output);
         warn_of_unknown_changes(restored, &staged.present, output);
 
@@ -241,8 +244,10 @@ impl Source {
             warn_of_unreported_machines(restored, &first_member, output);
         }
 
-        // Only a store that nobody has written to is at revision 1, and nothing is lost with that.
-        if self.arguments.intent.caution.yes || host.revision == 1 {
+        // Only a store that nobody has written to is at revision 1, and nothing is lost with that. But a person who
+        // is about to lose the CA may just have forgotten the recovery key.
+        let is_harmless = host.revision == 1 && !(has_new_ca && question::is_interactive());
+        if self.arguments.intent.caution.yes || is_harmless {
             return Ok(());
         }
         let owner = if staged.takes_members_along() {

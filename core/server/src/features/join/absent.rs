@@ -111,7 +111,7 @@ impl Join {
             {
                 let token = records.tokens.get(&identity.token);
                 let priority = EvictionPriority {
-                    can_rejoin: token.is_some_and(|token| token.check_usable().is_ok()),
+                    can_rejoin: token.is_some_and(|token| token.is_usable()),
                     is_outside_releases: !is_in_release,
                     has_stopped_cleanly,
                 };

@@ -65,7 +65,7 @@ fn register_key(
     }
 
     // Take one use of the token. A login is complete at once, while a machine still needs its user.
-    token.check_usable()?;
+    records::check_usable(token)?;
     token.uses = token.uses.saturating_add(1);
     let identity = Identity {
         kind,

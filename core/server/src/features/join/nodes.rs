@@ -266,7 +266,7 @@ impl Join {
         }
 
         let is_token_usable =
-            records::read_token(&state, &identity.token).is_some_and(|token| token.check_usable().is_ok());
+            records::read_token(&state, &identity.token).is_some_and(|token| token.is_usable());
         let decryptable = decryptable_environments(&state, identity);
         let mut rotation = None;
         // A member that has removed itself can no longer write, so the leader does the rest.

@@ -15,7 +15,7 @@
 //! A change reads all [`JoinRecords`], edits them in memory, and commits the difference. If any record has changed in
 //! between, it starts again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,10 +23,12 @@ use cfgstore_client::cause;
 use cfgstore_common::IgnorePoison;
 use cfgstore_common::namespace::JOIN_PREFIX;
 use cfgstore_join::MissingMachine;
-use cfgstore_join::{Address, Authorities, HOST_USER_PREFIX, Kind, now, pb};
+use cfgstore_join::records::read_record;
+pub(crate) use cfgstore_join::records::{Identity, JoinStage, TokenRecord};
+use cfgstore_join::{Address, Authorities, Kind, now};
 use cfgstore_store::{Caller, CheckLimits, Command, Outcome, Range, State, Txn, prefix_range_end};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tonic::{Code, Status};
 
@@ -59,151 +61,6 @@ struct RecordChange {
     json: Option<Vec<u8>>,
 }
 
-/// The record of a join token. Times are Unix seconds.
-#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct TokenRecord {
-    pub kind: Kind,
-    /// The hash of the token's secret, which itself is not stored.
-    pub secret_hash: String,
-    /// The user as whom a token of the kind `User` logs in.
-    pub user: String,
-    pub roles: Vec<String>,
-    /// Whether its creator has asked that its hosts may change variables. Only the status reads this, and the roles
-    /// decide.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub writes_variables: bool,
-    pub expires: u64,
-    /// `None` makes the token reusable without a limit.
-    pub max_uses: Option<u32>,
-    pub uses: u32,
-    /// How long an ephemeral identity from this token may stay silent.
-    pub forget_after_secs: u64,
-    /// The time at which the logins from this token end, if they do.
-    pub logins_end: Option<u64>,
-    /// Set only for a personal token, which a person has created for themselves after a sign-in (with a password or
-    /// single sign-on). Despite its name it is no time, but the revision of the users and roles at that sign-in.
-    pub signed_in_at: Option<u64>,
-    /// The members' addresses that the token contains.
-    #[serde(default)]
-    pub endpoints: Vec<String>,
-    /// Who has created the token. Versions before 0.5 neither note nor keep that.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub creator: String,
-}
-
-impl TokenRecord {
-    pub fn info(&self, id: &str) -> pb::TokenInfo {
-        pb::TokenInfo {
-            id: id.to_owned(),
-            kind: self.kind.name().to_owned(),
-            user: self.user.clone(),
-            roles: self.roles.clone(),
-            expires: self.expires,
-            max_uses: self.max_uses.unwrap_or(0),
-            uses: self.uses,
-            creator: self.creator.clone(),
-        }
-    }
-
-    /// Fails if the token has expired or is used up.
-    pub fn check_usable(&self) -> Result<(), Status> {
-        if self.expires <= now() {
-            return Err(TokenError::Expired.into());
-        }
-        if self.max_uses.is_some_and(|max_uses| self.uses >= max_uses) {
-            return Err(TokenError::UsedUp.into());
-        }
-        Ok(())
-    }
-
-    /// Returns whether the token stays valid when the CA is rotated to shut out a removed member. Two kinds do not:
-    ///
-    /// - A member token, because the removed member could pose as the cluster with the old CA, and so receive it.
-    /// - A personal token, because the removed member could have forged the sign-in that created it.
-    pub fn survives_ca_rotation(&self) -> bool {
-        self.kind != Kind::Member && self.signed_in_at.is_none()
-    }
-
-    /// Returns whether the logins from this token are still valid. They end at `logins_end`, or when their user is
-    /// deleted. Those from a personal token also end when the password changes.
-    pub fn has_valid_logins(&self, state: &State) -> bool {
-        let Some(user) = state.auth().user(&self.user) else {
-            return false;
-        };
-        let is_in_time = self.logins_end.is_none_or(|end| now() < end);
-        let has_same_password = self
-            .signed_in_at
-            .is_none_or(|revision| user.password_revision <= revision);
-        is_in_time && has_same_password
-    }
-}
-
-/// The owner of a key: a member, an application host or a login.
-#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Identity {
-    pub kind: Kind,
-    pub name: String,
-    /// The id of the token with which it joined.
-    pub token: String,
-    pub stage: JoinStage,
-    /// The roles of that token, whose own record is soon deleted. An identity from version 0.3.0 lacks them.
-    #[serde(default)]
-    pub token_roles: Option<Vec<String>>,
-    /// The [`TokenRecord::writes_variables`] of that token.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub writes_variables: bool,
-    /// Whether a *rejoin* is under way, in which this identity presents another token to get its kind and rights.
-    /// `token` is then the new one, and a member may be missing from Raft's membership for the moment.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_changing: bool,
-    /// Only a member has an address.
-    pub address: Option<Address>,
-    /// The fingerprint of the CA that a member or host is known to use.
-    pub authority: String,
-    /// When its certificate expires, in Unix seconds.
-    pub certificate_expires: u64,
-    /// How long an ephemeral identity may stay silent before it is forgotten. Any other has `None`.
-    pub forget_after_secs: Option<u64>,
-    /// When it was last seen. For an ephemeral identity, this lags by up to half of `forget_after_secs`.
-    pub seen: u64,
-}
-
-/// How far an identity has come. Only one that has joined may connect.
-#[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum JoinStage {
-    /// The key is registered, but its user or its entry in Raft's membership may not exist yet.
-    Joining,
-    #[default]
-    Joined,
-    /// An administrator has removed it. Without this mark, an ephemeral host would think that it was forgotten, and
-    /// join again. A member has it until [its data keys are replaced](Identity::awaits_rotation).
-    Removed,
-}
-
-impl Identity {
-    /// Returns the present roles of its user.
-    pub fn roles(&self, state: &State) -> BTreeSet<String> {
-        match state.auth().user(&self.user()) {
-            Some(user) => user.roles.iter().cloned().collect(),
-            None => BTreeSet::new(),
-        }
-    }
-
-    /// Returns whether this is a removed member that still knows the newest data keys. The leader replaces them.
-    pub fn awaits_rotation(&self) -> bool {
-        self.kind == Kind::Member && self.stage == JoinStage::Removed
-    }
-
-    /// Returns the name of the store's user as which it acts.
-    pub fn user(&self) -> String {
-        match self.kind {
-            Kind::User => self.name.clone(),
-            Kind::Member | Kind::Host => format!("{HOST_USER_PREFIX}{}", self.name),
-        }
-    }
-}
-
 /// All records of one state. Tokens are found by id, identities by their key's fingerprint, and unheard machines by
 /// name.
 #[derive(Clone, Default, PartialEq)]
@@ -219,13 +76,15 @@ pub(super) fn record_key(folder: &str, name: &str) -> Bytes {
     [JOIN_PREFIX, folder.as_bytes(), name.as_bytes()].concat().into()
 }
 
-fn read_record<T: DeserializeOwned>(state: &State, key: &[u8]) -> Option<T> {
-    let record = state.get(key)?;
-    // Until the member has moved the clients' keys out of this folder, a record could be forged.
-    if !state.is_server_key(key) {
-        return None;
+/// Fails if the token has expired or is used up.
+pub(super) fn check_usable(token: &TokenRecord) -> Result<(), Status> {
+    if token.is_usable() {
+        Ok(())
+    } else if token.expires <= now() {
+        Err(TokenError::Expired.into())
+    } else {
+        Err(TokenError::UsedUp.into())
     }
-    serde_json::from_slice(record.value()).ok()
 }
 
 /// Returns the records of a folder, by their names within it.

@@ -159,7 +159,7 @@ fn begin_rejoin(records: &mut JoinRecords, key: &str, new: &Identity) -> Result<
     let mut old = records.identities.remove(key).ok_or(JoinError::Removed)?;
     let token = records.tokens.get_mut(&new.token).ok_or(TokenError::Unknown)?;
     if old.token != new.token || token.expires <= now() {
-        token.check_usable()?;
+        records::check_usable(token)?;
         token.uses = token.uses.saturating_add(1);
     }
     make_room_for_identity(records, new)?;

@@ -18,7 +18,7 @@ use cfgstore_store::{AuthCommand, Caller, ROOT, State};
 use tonic::{Code, Response, Status};
 
 use super::Join;
-use super::records::{JoinRecords, TokenRecord};
+use super::records::{JoinRecords, TokenRecord, check_usable};
 use super::roles::has_read_only_variables;
 use super::wording::{TokenError, TokenRequestError};
 use crate::features::ready_roles::{self, MissingRoles};
@@ -342,7 +342,7 @@ impl Join {
             if token.logins_end.is_some() {
                 token.logins_end = Some(token.expires);
             }
-            token.check_usable()?;
+            check_usable(token)?;
             Ok(token.info(id))
         };
         let info = self.update_records(extend).await?;

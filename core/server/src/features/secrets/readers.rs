@@ -22,7 +22,7 @@ use crate::features::invitations::records::{self as invitations, InvitationStage
 use crate::features::join::records::JoinRecords;
 use crate::features::status::processes::Processes;
 use crate::secrets::grants::{
-    Grant, group_may_read, has_reveal_access, main_mirror_gets_data_keys, role_gets_data_keys,
+    Grant, group_may_read, has_reveal_access, is_granted, main_mirror_gets_data_keys, role_gets_data_keys,
 };
 
 /// Returns all readers of an environment's secrets. `entries` has the last report of each host.
@@ -44,7 +44,7 @@ pub fn list_readers(
     let tokens = records
         .tokens
         .iter()
-        .filter(|(_, token)| token.check_usable().is_ok())
+        .filter(|(_, token)| token.is_usable())
         .filter(|(_, token)| match token.kind {
             // A member gets the master key. A host's token has roles of its own, and a login has those of its user.
             Kind::Member => true,
@@ -212,7 +212,7 @@ impl<'a> ReportedHost<'a> {
                     self.environment,
                 );
         }
-        Grant::Decrypt.is_granted_to(auth, &self.local_caller(&[]), self.environment)
+        is_granted(Grant::Decrypt, auth, &self.local_caller(&[]), self.environment)
     }
 
     /// Returns the caller as which a local process acts. `roles` are those of its access rule, and are empty if it has

@@ -295,7 +295,7 @@ fn outdated_tokens_fault(records: &JoinRecords) -> Option<ClusterFault<'_>> {
             .iter()
             .filter(|endpoint| token.endpoints.contains(endpoint))
             .count();
-        token.max_uses.is_none() && token.check_usable().is_ok() && known <= endpoints.len() / 2
+        token.max_uses.is_none() && token.is_usable() && known <= endpoints.len() / 2
     };
 
     let outdated = records.tokens.iter().filter(|(_, token)| is_outdated(token));

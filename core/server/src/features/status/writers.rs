@@ -39,7 +39,7 @@ pub(super) fn find_unasked_writers<'a>(auth: &Auth, records: &JoinRecords) -> Ve
 
 fn admits_unasked_writers(auth: &Auth, token: &TokenRecord) -> bool {
     let is_decided = token.writes_variables || token.roles.iter().any(|role| role == READ_ONLY_VARIABLES);
-    if token.kind != Kind::Host || is_decided || token.check_usable().is_err() {
+    if token.kind != Kind::Host || is_decided || !token.is_usable() {
         return false;
     }
     // This caller has only those of the token's roles that still exist, as a host would.
