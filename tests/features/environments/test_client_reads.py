@@ -50,9 +50,9 @@ def test_a_read_that_asks_a_replaced_store_keeps_the_variables_of_the_mirror(wor
     (lagging / "mirror").symlink_to((host.dir / "mirror").resolve())
     (lagging / "cfgstore.sock").symlink_to(replaced.dir / "cfgstore.sock")
     code = f"""
-config.get("/n")
+config.has("/n")
 config.put("/n", 1)
-print(config["/n"], config.mirror_status().synced, config.get("{FOLDER}GONE"), config["{FOLDER}DSN"])
+print(config["/n"], config.mirror_status().synced, config.get("{FOLDER}GONE", None), config["{FOLDER}DSN"])
 print(*config.all("{FOLDER}H").values(), next(iter(config.watch_value("{FOLDER}HOST"))))
 """
     done = run(*python(code, address=f"unix://{lagging}/cfgstore.sock"), env=host.env())
