@@ -1,4 +1,4 @@
-//! The records of a cluster's tokens and identities. The server's `features/join` writes them, and a restore merges them.
+//! The records of a cluster's tokens and identities, which the server's `features/join` writes and a restore merges.
 
 use std::collections::BTreeSet;
 
