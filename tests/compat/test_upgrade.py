@@ -19,7 +19,11 @@ from compat.populate import purge_log
 from compat.system import Host, Member
 from compat.workspace import Workspace, b64
 from compat.writes import NUMBERS, Writes, change_members, require, wait_for_instances
-from harness import eventually
+from features.environments.keys import switch_off
+from features.environments.status import WORKER, start, until_current, until_found
+from features.environments.test_links import ENV, URL, Site
+from features.environments.test_status import HELD_PAGE
+from harness import PATIENCE_SECS, eventually, fpm
 from harness.jobs import Job, leases, locks_held
 from operations.join.joining import add_member, create
 
@@ -260,3 +264,31 @@ def test_a_restore_is_refused_while_a_member_of_the_last_release_runs(world, old
     said = a.try_ctl("backup", "restore", backup, "--yes").stderr
     assert f"do not answer: {old.name}" in said and "stop the other members" in said
     eventually(lambda: a.ctl("put", "/n", "1") and old.ctl("put", "/n", "2"))
+
+
+@pytest.mark.long
+def test_a_loaded_extension_of_the_last_release_is_waited_for_and_outlasts_an_outage(world, old_build):
+    site = Site(world).linked()
+    site.write("../ini/cfgstore.ini", f"extension={old_build}/cfgstore.so\ncfgstore.timeout=60\ncfgstore.autostart=0\n")
+    site.write("artisan", WORKER)
+    pool = site.pool(build=old_build)
+    assert pool.respond(site.page)[1] == URL
+
+    request = fpm.send(pool.address, site.write("held.php", HELD_PAGE))
+    eventually((site.dir / "held").exists)
+    assert site.host.try_ctl("env", "set", ENV, "DB_PASSWORD=second", "--wait", "--wait-timeout=1").returncode == 8
+    assert "a request" in until_found(site.host, "old_values")
+    (site.dir / "held").unlink()
+    fpm.receive(request)
+    until_current(site.host)
+
+    site.host.kill()
+    assert pool.respond(site.page)[1] == "db1/second"
+    site.host.start()
+    worker = start(site, "php artisan queue:work")
+    site.set("DB_PASSWORD=third")
+    assert worker.wait(PATIENCE_SECS) == 0
+    assert pool.respond(site.page)[1] == "db1/third"
+
+    switch_off(site.host)
+    assert site.pool(build=old_build).respond(site.page)[1] == "db1/third"
