@@ -39,8 +39,11 @@
    <file name="core/backup/src/fingerprint.rs" role="src"/>
    <file name="core/backup/src/first_member.rs" role="src"/>
    <file name="core/backup/src/join_records.rs" role="src"/>
+   <file name="core/backup/src/keys.rs" role="src"/>
    <file name="core/backup/src/lib.rs" role="src"/>
+   <file name="core/backup/src/load.rs" role="src"/>
    <file name="core/backup/src/merge/mod.rs" role="src"/>
+   <file name="core/backup/src/merge/notifications.rs" role="src"/>
    <file name="core/backup/src/merge/permissions.rs" role="src"/>
    <file name="core/backup/src/merge/protections.rs" role="src"/>
    <file name="core/backup/src/merge/records.rs" role="src"/>
@@ -173,6 +176,7 @@
    <file name="core/cli/src/commands/entrypoint/directory.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/draining.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/environment.rs" role="src"/>
+   <file name="core/cli/src/commands/entrypoint/hold_wait.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/outage_copy.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/processes.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/reader.rs" role="src"/>
@@ -1287,6 +1291,7 @@
    <file name="core/join/src/keychain.rs" role="src"/>
    <file name="core/join/src/lib.rs" role="src"/>
    <file name="core/join/src/local.rs" role="src"/>
+   <file name="core/join/src/records.rs" role="src"/>
    <file name="core/join/src/unheard.rs" role="src"/>
    <file name="core/join/src/wording.rs" role="src"/>
    <file name="core/link-values/Cargo.toml" role="src"/>
@@ -1377,6 +1382,7 @@
    <file name="core/local/src/store/caller.rs" role="src"/>
    <file name="core/local/src/store/cursor.rs" role="src"/>
    <file name="core/local/src/store/flags.rs" role="src"/>
+   <file name="core/local/src/store/held.rs" role="src"/>
    <file name="core/local/src/store/journal.rs" role="src"/>
    <file name="core/local/src/store/keys.rs" role="src"/>
    <file name="core/local/src/store/layered.rs" role="src"/>
@@ -1855,6 +1861,7 @@
    <file name="core/server/src/features/history/changes.rs" role="src"/>
    <file name="core/server/src/features/history/edit.rs" role="src"/>
    <file name="core/server/src/features/history/mod.rs" role="src"/>
+   <file name="core/server/src/features/hold_records.rs" role="src"/>
    <file name="core/server/src/features/hosts/availability.rs" role="src"/>
    <file name="core/server/src/features/hosts/mod.rs" role="src"/>
    <file name="core/server/src/features/hosts/roster.rs" role="src"/>
@@ -2137,6 +2144,7 @@
    <file name="core/store/src/auth/authorize.rs" role="src"/>
    <file name="core/store/src/auth/command.rs" role="src"/>
    <file name="core/store/src/auth/error.rs" role="src"/>
+   <file name="core/store/src/auth/grant.rs" role="src"/>
    <file name="core/store/src/auth/key_set.rs" role="src"/>
    <file name="core/store/src/auth/mod.rs" role="src"/>
    <file name="core/store/src/auth/role.rs" role="src"/>
