@@ -2,7 +2,7 @@
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::fleet::{Fleet, Host, environment_status};
-use cfgstore_client::{Client, ErrorKind, Range};
+use cfgstore_client::{Client, Error, ErrorKind, Range};
 use cfgstore_join::pb::EnvironmentStatusRequest;
 use cfgstore_link_values::wording::DISPLACED;
 use cfgstore_vocabulary::HostState;
@@ -22,13 +22,18 @@ pub async fn discover_hosts(client: &Client, keys: &Range) -> Result<Fleet, Fail
 
 /// Returns whether any host holds on to variables of an environment. It is `false` for a caller who may not ask.
 pub async fn is_held_anywhere(client: &Client, environment: &Name) -> bool {
+    ask_whether_held(client, environment).await.unwrap_or(false)
+}
+
+/// Like [`is_held_anywhere`], but fails if the cluster gives no answer.
+pub async fn ask_whether_held(client: &Client, environment: &Name) -> Result<bool, Error> {
     let request = EnvironmentStatusRequest {
         environment: environment.to_string(),
         ..Default::default()
     };
-    let status = environment_status(client, &request).await.unwrap_or_default();
+    let status = environment_status(client, &request).await?;
     let mut findings = status.hosts.iter().flat_map(|host| &host.findings);
-    findings.any(|finding| finding.cause == DISPLACED)
+    Ok(findings.any(|finding| finding.cause == DISPLACED))
 }
 
 /// Returns a host's state with respect to `revision`. `host.state` is the cluster's verdict, or `None` if it gave none,

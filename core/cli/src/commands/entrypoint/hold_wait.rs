@@ -14,7 +14,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub struct HoldWait {
-    /// When the cluster has last named a host with newer variables.
+    /// When a check has last made the container wait.
     last_refusal: Option<Instant>,
     has_ended: bool,
 }
@@ -36,7 +36,9 @@ impl HoldWait {
         if !has_timed_out && self.last_refusal.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
             return Ok(true);
         }
-        if !reader.is_held_only_elsewhere(environment) {
+        // A check that fails, as during an election, neither begins the wait nor ends it.
+        let is_held = reader.is_held_only_elsewhere(environment);
+        if !is_held.unwrap_or(self.last_refusal.is_some()) {
             return Ok(false);
         }
         if has_timed_out {

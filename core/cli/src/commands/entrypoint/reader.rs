@@ -16,7 +16,7 @@ use cfgstore_local::environment::{self as local, environment_entries};
 use cfgstore_mirror::Snapshot;
 
 use super::environment::Variables;
-use crate::steps::hosts::is_held_anywhere;
+use crate::steps::hosts::ask_whether_held;
 
 /// How long a new agent's answers may still change, as it reaches a slow cluster and gets its permissions.
 pub const AGENT_SETTLE_TIME: Duration = Duration::from_secs(2);
@@ -124,18 +124,16 @@ impl VariableReader {
     }
 
     /// Returns whether other hosts hold on to variables from before a restore, and this container has none to hold.
-    pub fn is_held_only_elsewhere(&self, name: &Name) -> bool {
+    pub fn is_held_only_elsewhere(&self, name: &Name) -> Result<bool, Error> {
         let declaration = self.snapshot().and_then(|snapshot| {
             let entry = snapshot.get(name.folder().as_bytes()).ok()??;
             Declaration::parse(entry.value)
         });
         if declaration.is_some_and(|declaration| declaration.held.is_some()) {
-            return false;
+            return Ok(false);
         }
-        let is_held = self
-            .client
-            .run(async |client| Ok(is_held_anywhere(&client, name).await));
-        is_held.unwrap_or(false)
+        self.client
+            .run(async |client| ask_whether_held(&client, name).await)
     }
 
     /// Returns whether the stored variables differ from those at the last call, and remembers them for the next. The
