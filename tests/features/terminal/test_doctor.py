@@ -56,6 +56,31 @@ def test_a_service_that_has_settings_but_is_disabled(store):
         assert not has(host.doctor(), enable)
 
 
+def test_a_linked_site_whose_service_has_not_started(store):
+    with new_host(store) as host:
+        host.sh("useradd --system cfgstore; install -d -m 750 -o cfgstore -g cfgstore /var/lib/cfgstore")
+        as_service = "setpriv --reuid cfgstore --regid cfgstore --init-groups"
+        server = host.start(f"{as_service} cfgstored --data-dir /var/lib/cfgstore")
+        host.wait_until(lambda: host.run("test -S /var/lib/cfgstore/cfgstore.sock").returncode == 0)
+        host.sh("cfgctl --timeout 60 env create shop; cfgctl --timeout 60 env set shop MODE=a DB_PASSWORD=first")
+        host.sh("install -d -o www-data shop; cfgctl --timeout 60 env link shop /srv/shop --unix-user www-data")
+        copy = "/var/lib/cfgstore/saved/mirror-of-user-33/shop"
+        host.wait_until(lambda: host.run(f"test -s {copy}").returncode == 0)
+        host.sh(f"kill {server}; flock /var/lib/cfgstore/lock true; rm -rf /dev/shm/*")
+        host.start_fpm("[www]\nuser = www-data\n")
+        start, fails = "problem permissions .*systemctl start cfgstored", "problem php link of /srv/shop: pool www"
+
+        host.sh(f"cfgctl env override shop MODE=b; echo damaged >{copy}")
+        expect(host.doctor(), start, fails)
+        override = host.run("cfgctl env override shop MODE=c")
+        assert override.returncode and copy in override.stderr, override.stderr
+
+        host.sh("rm -r /var/lib/cfgstore; echo '<?php ' >shop/index.php")
+        expect(host.doctor(), start, fails)
+        page = host.run(f"{AS_WEB} php shop/index.php")
+        assert "systemctl start cfgstored" in page.stdout + page.stderr, page
+
+
 def test_a_healthy_host_has_no_finding(store):
     with new_host(store) as host:
         host.sh("install -d -m 750 -o www-data -g www-data /var/lib/cfgstore; mkdir /run/cfgstored")

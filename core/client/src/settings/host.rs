@@ -110,6 +110,8 @@ pub const SERVICE_DIR: &str = "/run/cfgstored";
 /// The link that enables the service. Early in a boot, only this shows that the service is going to start.
 const ENABLED_UNIT_LINK: &str = "/etc/systemd/system/multi-user.target.wants/cfgstored.service";
 const SERVICE_USER: &str = "cfgstore";
+/// The remedy for a missing server in a directory that [is meant for the service](HostPaths::is_meant_for_service).
+pub const START_SERVICE_REMEDY: &str = "run `systemctl start cfgstored` as root";
 
 /// Returns whether systemd starts the packaged service at each boot.
 pub fn is_service_enabled() -> bool {
@@ -163,12 +165,15 @@ pub(crate) fn packaged_agent_advice(user: u32) -> Option<String> {
 }
 
 /// Returns advice for a failure in `dir`, if that lies in the user's home only because `/var/lib/cfgstore` does not
-/// exist. The advice is the command that creates it for this user. The user of a web server can rarely write to its
-/// home directory.
+/// exist. The advice is the command that creates it, for the service or else for this user. The user of a web server can
+/// rarely write to its home directory.
 pub(crate) fn host_store_advice(dir: &Path) -> Option<String> {
     let is_default = data_dir_from_env().is_none() && dir.starts_with(default_data_dir());
     if !is_default || Path::new(SYSTEM_DATA_DIR).exists() || effective_user_id() == 0 {
         return None;
+    }
+    if HostPaths::new(SYSTEM_DATA_DIR).is_meant_for_service() {
+        return Some(START_SERVICE_REMEDY.to_owned());
     }
     let user = cfgstore_os::User::name_of(effective_user_id());
     let group = cfgstore_os::group_name(rustix::process::getegid().as_raw());
@@ -201,6 +206,12 @@ impl HostPaths {
     pub fn belongs_to_service(&self) -> bool {
         self.data_dir == Path::new(SYSTEM_DATA_DIR)
             && (Path::new(SERVICE_DIR).is_dir() || self.is_service_about_to_start())
+    }
+
+    /// Returns whether this is the directory of the packaged service, even if that is stopped or the directory is gone.
+    /// It holds the master keys, so no advice may give it to another user.
+    pub fn is_meant_for_service(&self) -> bool {
+        self.data_dir == Path::new(SYSTEM_DATA_DIR) && cfgstore_os::User::named(SERVICE_USER).is_some()
     }
 
     /// Returns whether the service is about to start, as early in a boot: it is enabled, and its user owns the

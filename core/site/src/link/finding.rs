@@ -307,6 +307,8 @@ pub struct LinkVerdict {
     pub notes: Vec<LinkFinding>,
     /// The lines of dotenv files that an existing link outranks.
     pub ignored: Vec<LinkFinding>,
+    /// Whether a program that runs as one of the site's own users gets no variables. Only `doctor` finds that out.
+    pub fails_for_own_user: bool,
     /// Whether the store refuses a program.
     pub is_denied: bool,
     /// If several pools were checked: the names of those without an obstacle, each with its word for `--pool`.

@@ -57,6 +57,16 @@ pub fn examine_links(
             return LinkHealth::ForOtherUsers;
         }
 
+        // An outage prevents no change of the links, but a program without a copy fails all the same.
+        let without_copy = verdict
+            .warnings
+            .extract_if(.., |finding| matches!(finding, LinkFinding::NoCopy { .. }));
+        verdict.failing.extend(without_copy);
+        verdict.fails_for_own_user = verdict
+            .failing
+            .iter()
+            .any(|finding| is_failure_of_own_user(finding, link, php));
+
         if !before_star(&link.directory).try_exists().unwrap_or(true) {
             verdict.warnings.push(LinkFinding::MissingDirectory);
         }
@@ -73,6 +83,18 @@ pub fn examine_links(
         LinkHealth::Examined(Box::new(verdict))
     };
     all_links.lines().iter().zip(verdicts).map(to_health).collect()
+}
+
+/// Returns whether a finding says that a program gets no variables, although the link names its user or that user owns
+/// the site.
+fn is_failure_of_own_user(finding: &LinkFinding, link: &Link, php: &HostPhp) -> bool {
+    let (LinkFinding::NoCopy { program: name } | LinkFinding::ReadFailed { program: name, .. }) = finding
+    else {
+        return false;
+    };
+    let program = php.programs.iter().find(|program| program.name == *name);
+    let uid = program.and_then(StoreProgram::uid);
+    uid.is_some_and(|uid| linked_user_ids(link).contains(&uid) || directory_owner(link) == Some(uid))
 }
 
 /// Warns of each user who gets the site's secrets through the link, although it can read neither the site's dotenv

@@ -75,8 +75,8 @@ pub fn examine_links(php: &HostPhp, options: Option<&Options>, timeout: Duration
 fn add_verdict(link: &Link, verdict: &LinkVerdict, report: &mut Report) {
     let with_link_prefix = |finding| format!("link of {}: {finding}", link.directory.display());
     // If the link works in one PHP program, a failure in another is only a warning. The failing program may serve only
-    // other sites.
-    let level_of_failure = if verdict.working.is_empty() {
+    // other sites, unless it runs as this site's user.
+    let level_of_failure = if verdict.working.is_empty() || verdict.fails_for_own_user {
         Level::Problem
     } else {
         Level::Warning

@@ -6,7 +6,7 @@ use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;
 
 use cfgstore_client::autostart::find_binary;
-use cfgstore_client::host::HostPaths;
+use cfgstore_client::host::{HostPaths, START_SERVICE_REMEDY};
 use cfgstore_client::{Address, Options};
 use cfgstore_os::effective_user_id;
 use rustix::fs::{Access, access};
@@ -98,6 +98,8 @@ fn remedy_for_unwritable(
 
     if service::is_configured_but_disabled(&HostPaths::new(wanted)) {
         ENABLE_SERVICE_REMEDY.to_owned()
+    } else if HostPaths::new(wanted).is_meant_for_service() {
+        START_SERVICE_REMEDY.to_owned()
     } else if !can_only_root_redirect(wanted) {
         // Another user could redirect this path, so root gets no command to run on it.
         PermissionRemedy::AllowWriting { user }.to_string()

@@ -76,6 +76,22 @@ pub async fn run(connection: &Connection, arguments: &Override, output: &mut Out
     if !arguments.remove && !output.is_json() {
         Hint::FinishOverride { environment }.print();
     }
+    if !arguments.remove {
+        check_saved_copies(&paths, environment)?;
+    }
+    Ok(())
+}
+
+/// Fails if the host has no mirror, and some reader's saved copy is damaged. That reader gets no variables at all.
+fn check_saved_copies(paths: &HostPaths, environment: &Name) -> Result<(), Failure> {
+    if paths.mirror_link().exists() {
+        return Ok(());
+    }
+    for folder in SavedFolder::list_all(paths) {
+        folder
+            .read(environment)
+            .map_err(|error| OverrideError::DamagedCopy { cause: error.message })?;
+    }
     Ok(())
 }
 

@@ -11,6 +11,7 @@ use std::path::Path;
 
 use cfgstore_os::effective_user_id;
 
+use super::{HostPaths, SERVICE_USER};
 use crate::message::Message;
 use crate::{shell_word, sys};
 
@@ -136,6 +137,8 @@ impl DenialCause {
             )
             .because(how_to_grant),
             DenialCause::CreatedByRoot => {
+                let is_for_service = HostPaths::new(denied_path).is_meant_for_service();
+                let user = if is_for_service { SERVICE_USER } else { user };
                 cause!("{name} belongs to root, as it does when root uses the store first").hint_after(
                     ": ",
                     format!(

@@ -8,7 +8,7 @@ use cfgstore_client::{Error, ErrorKind, Message, cause};
 
 use crate::failure::Failure;
 
-/// Why this host's overrides stay as they are.
+/// Why this host's overrides stay as they are, or do not take effect.
 pub enum OverrideError<'a> {
     /// With --when-current, the removal would change these variables.
     DiffersFromStore {
@@ -26,6 +26,9 @@ pub enum OverrideError<'a> {
     },
     BrokenUrl {
         cause: Message,
+    },
+    DamagedCopy {
+        cause: String,
     },
 }
 
@@ -50,6 +53,9 @@ impl From<OverrideError<'_>> for Failure {
             OverrideError::EmptiedSecret { cause } => Failure::invalid(
                 cause!("{cause}, as an undefined variable of the shell does")
                     .hint("if that is meant, add --literal"),
+            ),
+            OverrideError::DamagedCopy { cause } => Failure::unconfirmed(
+                cause!("the overrides are written, but some sites get no variables at all").because(cause),
             ),
             OverrideError::BrokenUrl { cause } => {
                 Failure::invalid(cause.hint("choose another value, percent-encode it, or add --literal"))
