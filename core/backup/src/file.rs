@@ -58,6 +58,9 @@ pub fn open_file(
     keys: &MasterKeys,
 ) -> Result<(Manifest, SnapshotFile), OpenError> {
     let metadata = file.metadata().map_err(SnapshotError::io(path))?;
+    if metadata.is_file() && metadata.len() == 0 {
+        return Err(SnapshotError::io(path)(io::Error::other("the file is empty")).into());
+    }
     // A plain snapshot must be a regular file. Anything else, such as a pipe, is assumed to carry an archive.
     if metadata.is_file() && !is_gzipped(&file) {
         let manifest = Manifest {
@@ -116,6 +119,11 @@ pub fn read_manifest(path: &Path, keys: &MasterKeys) -> Option<Manifest> {
         is_sealed: true,
         ..manifest.ok()?
     })
+}
+
+/// Returns whether a file has the form of a sealed backup. That needs no key, and does not prove that it is genuine.
+pub fn is_sealed(path: &Path) -> io::Result<bool> {
+    sealed::is_sealed(&File::open(path)?)
 }
 
 fn is_gzipped(file: &File) -> bool {

@@ -31,7 +31,7 @@ use serde::{Deserialize, Serialize};
 pub use archive::Manifest;
 pub use cfgstore_os::data_dir::default_backup_dir as default_dir;
 pub use error::OpenError;
-pub use file::{open, open_file, read_manifest, write};
+pub use file::{is_sealed, open, open_file, read_manifest, write};
 pub use fingerprint::{access_hash, kept_hash, notifications_hash};
 pub use keys::{Keys, read_recovery_key};
 pub use load::{LoadedBackup, load, load_file};

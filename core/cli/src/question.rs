@@ -11,6 +11,8 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 /// How long a question waits, unless an interactive shell has started the command.
 const ANSWER_TIMEOUT_SECS: i64 = 10;
+/// The same for a decision that takes thought. It has a limit too, because a restore holds locks while it asks.
+const DECISION_TIMEOUT_SECS: i64 = 30 * 60;
 
 /// Returns whether a question would reach a terminal.
 pub fn is_interactive() -> bool {
@@ -59,24 +61,50 @@ pub fn require_insistence() -> Result<(), Error> {
 
 /// Fails unless the user agrees. No answer means no.
 pub fn require_confirmation(question: &str) -> Result<(), Error> {
-    if !matches!(ask(&format!("{question} [y/N]")).as_deref(), Some("y" | "yes")) {
+    let answer = ask(&format!("{question} [y/N]"), ANSWER_TIMEOUT_SECS);
+    cancel_unless(matches!(answer.as_deref(), Some("y" | "yes")))
+}
+
+/// Like [`require_confirmation`], for a [decision](decide).
+pub fn require_considered_confirmation(question: &str) -> Result<(), Error> {
+    let is_agreed = decide(&format!("{question} [y/N]"), |answer| match answer {
+        "y" | "yes" => Some(true),
+        "" | "n" | "no" => Some(false),
+        _ => None,
+    });
+    cancel_unless(is_agreed == Some(true))
+}
+
+fn cancel_unless(is_agreed: bool) -> Result<(), Error> {
+    if !is_agreed {
         return Err(Error::new(ErrorKind::Canceled, "nothing is written"));
     }
     Ok(())
 }
 
+/// Leaves the user time to think, and asks until `parse` accepts the answer. Returns `None` if there is no answer.
+pub fn decide<T>(question: &str, parse: impl Fn(&str) -> Option<T>) -> Option<T> {
+    loop {
+        if let Some(choice) = parse(&ask(question, DECISION_TIMEOUT_SECS)?) {
+            return Some(choice);
+        }
+    }
+}
+
 /// Returns the user's answer in lower case, or `None` if there is none.
-pub fn ask(question: &str) -> Option<String> {
+fn ask(question: &str, timeout_secs: i64) -> Option<String> {
     let is_attended = is_child_of_interactive_shell().unwrap_or(false);
     if !is_attended {
-        crate::stderr::say(&format!(
-            "without an answer, this stops in {ANSWER_TIMEOUT_SECS} seconds"
-        ));
+        let limit = match timeout_secs {
+            ..120 => format!("{timeout_secs} seconds"),
+            _ => format!("{} minutes", timeout_secs / 60),
+        };
+        crate::stderr::say(&format!("without an answer, this stops in {limit}"));
     }
     eprint!("{question} ");
 
     let timeout = Timespec {
-        tv_sec: ANSWER_TIMEOUT_SECS,
+        tv_sec: timeout_secs,
         tv_nsec: 0,
     };
     // `poll` returns 0 if no input has arrived in time.
@@ -92,7 +120,7 @@ pub fn ask(question: &str) -> Option<String> {
     if answer.is_none() {
         eprintln!();
     }
-    Some(answer?.unwrap_or_default().trim().to_lowercase())
+    Some(answer?.ok()?.trim().to_lowercase())
 }
 
 /// Returns whether the parent process is an interactive shell: one that was given neither a script nor a command.

@@ -157,8 +157,9 @@ impl NoData {
                 is_manual_cluster: false,
             } => (
                 "it started empty in place of an earlier one",
-                "run `cfgctl backup restore`. If its cluster still works, instead run `cfgctl cluster remove NAME` on \
-                 another member, and `cfgctl join` here. To begin without the data, run `cfgctl start-fresh`",
+                "run `cfgctl backup restore`, with --recovery-key FILE if you have saved that key. If its cluster still \
+                 works, instead run `cfgctl cluster remove NAME` on another member, and `cfgctl join` here. To begin \
+                 without the data, run `cfgctl start-fresh`",
             ),
             NoData::StartedEmpty {
                 is_manual_cluster: true,
@@ -169,13 +170,13 @@ impl NoData {
             ),
             NoData::UnreadableBackups => (
                 "it started empty, and cannot read the directory that may have the backups of an earlier one",
-                "repair the directory that `cfgctl backup list` names, and run `cfgctl backup restore`, or run `cfgctl \
-                 join`. To begin without the data, run `cfgctl start-fresh`",
+                "repair the directory that `cfgctl backup list` names, and run `cfgctl backup restore`, with \
+                 --recovery-key FILE if you have saved that key, or run `cfgctl join`. To begin without the data, run `cfgctl start-fresh`",
             ),
             NoData::AwaitsCluster => (
                 "its server belongs to no cluster, and was started with --require-membership",
-                "run `cfgctl join`, `cfgctl backup restore FILE`, or `cfgctl cluster create` for a new cluster. If it \
-                 has lost its data, first run `cfgctl cluster remove NAME` on another member",
+                "run `cfgctl join`, `cfgctl backup restore FILE --recovery-key KEY_FILE`, or `cfgctl cluster create` \
+                 for a new cluster. If it has lost its data, first run `cfgctl cluster remove NAME` on another member",
             ),
         };
         cause!("this store serves no data, because {reason}").hint(hint)

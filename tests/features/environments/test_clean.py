@@ -49,6 +49,14 @@ def test_only_lines_without_a_use_and_with_a_stored_value_go(move):
     assert "Nothing is left" in again.stdout and ".env.bak stays as it is, and holds" in again.stderr
 
 
+def test_setup_advises_it_only_while_a_file_has_stored_lines(move):
+    move.write({".env": f"DB_PASSWORD={PASSWORD}\n"})
+    for _ in range(2):
+        assert "env clean" in move.setup().stdout
+    move.write({".env": "OWN=1\n"})
+    assert "env clean" not in move.setup().stdout
+
+
 def test_it_refuses_while_the_files_are_needed(move):
     move.write({".env": f"DB_PASSWORD={PASSWORD}\n", "daemon.php": DAEMON})
     command = "env", "clean", move.dir, "--yes"

@@ -158,9 +158,20 @@ def test_a_restore_asks_for_the_variables_even_with_yes(store: Store) -> None:
     store.run("env", "set", "shop", "MODE=old")
     backup = store.run("backup", "create").strip()
     store.run("env", "set", "shop", "MODE=new")
-    for answer, code, mode in ("y", 2, "new"), ("current", 0, "new"), ("backup", 0, "old"):
+    for answer, code, mode in ("\x04", 2, "new"), ("y\rcurrent\r", 0, "new"), ("backup\r", 0, "old"):
         typed = store.terminal("cfgctl", "backup", "restore", backup, "--yes")
         typed.wait_for("[current/backup]")
-        typed.send(f"{answer}\r")
-        assert typed.wait() == code and "MODE of shop" in typed.text()
+        typed.send(answer)
+        assert typed.wait() == code and "stops in 30 minutes" in typed.text() and "MODE of shop" in typed.text()
+        assert ("as in the backup again: MODE of shop" in typed.text()) == (mode == "old")
         assert store.run("env", "get", "shop", "MODE").strip() == mode
+
+    typed = store.terminal("cfgctl", "backup", "restore", backup)
+    typed.wait_for("[y/N]")
+    typed.send("yse\ry\r")
+    assert typed.wait() == 0 and typed.text().count("[y/N]") == 2
+
+
+def test_an_empty_backup_is_called_empty(store: Store) -> None:
+    (store.dir / "empty.tar.gz").touch()
+    assert "the file is empty" in stderr(store, "backup", "verify", "empty.tar.gz", code=2)

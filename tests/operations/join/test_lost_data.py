@@ -59,7 +59,7 @@ def test_no_way_leads_to_its_data_until_a_restore(world):
     lose_data(store)
 
     said = store.php(READ)
-    assert all(part in said for part in (NO_DATA, "backup restore", "cfgctl join", "start-fresh")), said
+    assert all(part in said for part in (NO_DATA, "--recovery-key", "cfgctl join", "start-fresh")), said
     with pytest.raises(cfgstore.Error, match=NO_DATA):
         cfgstore.open(store.socket).get("/shop/n", "default")
     for command in (

@@ -62,7 +62,9 @@ def test_a_cluster_seals_its_ca_and_then_everything(world: World) -> None:
     for text in b"PRIVATE KEY", b"CERTIFICATE", b"segredo", b"DB_SENHA", b"127.0.0.1", b'"cp"', b"age1":
         assert text not in gzip.decompress(sealed.read_bytes())
     assert sorted(json.loads(parts(sealed)["sealed.json"])) == ["key_id", "sha256", "store", "time_ms", "version"]
-    assert unsealed.exists() and str(sealed) in a.ctl("backup", "list")
+    listed = a.ctl("backup", "list").splitlines()
+    for file, is_marked in (sealed, False), (unsealed, True):
+        assert [line.endswith("not sealed") for line in listed if str(file) in line] == [is_marked]
 
     # The member needs no recovery key.
     a.ctl("del", "/shop/DB_SENHA")

@@ -137,6 +137,7 @@ def test_a_new_user_does_not_inherit_a_deleted_users_tokens(world):
     member.ctl("put", "/shop/fee", 1)
     member.ctl("token", "create", "user", "dev", "--prefix=/blog/")
     member.ctl("user", "delete", "dev")
+    assert "dev" not in member.ctl("token", "list")
     join(member, "dev", "editor", "shop")
     assert "dev" not in member.ctl("token", "list")
 

@@ -11,7 +11,7 @@ mod wording;
 use std::fs::File;
 use std::process::ExitCode;
 
-use cfgstore_backup::{Backup, ConfirmCopyRequest, StoreOverview, default_dir, list_backups};
+use cfgstore_backup::{Backup, ConfirmCopyRequest, StoreOverview, default_dir, is_sealed, list_backups};
 use cfgstore_client::{Address, Client, cause, container};
 use serde_json::json;
 
@@ -60,10 +60,29 @@ pub async fn run(
             let backups = list_backups(&dir).map_err(path_failure(&dir))?;
             if backups.is_empty() || out.is_json() {
                 let text = format!("{} has no backups.", dir.display());
-                out.print(text, json!({ "backups": backups }))?;
+                let to_json = |backup: &Backup| {
+                    let mut json = json!(backup);
+                    json["sealed"] = json!(is_sealed(&backup.file).ok());
+                    json
+                };
+                out.print(
+                    text,
+                    json!({ "backups": Vec::from_iter(backups.iter().map(to_json)) }),
+                )?;
                 return Ok(ExitCode::SUCCESS);
             }
-            let row = |backup: &Backup| [time::utc(backup.time_ms), backup.file.display().to_string()];
+            let row = |backup: &Backup| {
+                let mark = match is_sealed(&backup.file) {
+                    Ok(true) => "",
+                    Ok(false) => "not sealed",
+                    Err(_) => "unreadable",
+                };
+                [
+                    time::utc(backup.time_ms),
+                    backup.file.display().to_string(),
+                    mark.to_owned(),
+                ]
+            };
             Ok(out.table("", backups.iter().map(row))?)
         }
     };
@@ -89,7 +108,7 @@ fn confirm_restore(effect: &str, output: &mut Output) -> Result<(), Failure> {
         return Err(Failure::invalid(cause!("{effect}").hint("add --yes to confirm")));
     }
     output.warn(&format!("warning: {effect}"));
-    Ok(question::require_confirmation("Write it?")?)
+    Ok(question::require_considered_confirmation("Write it?")?)
 }
 
 /// Returns the overview of this host's store without starting its server. If none runs, the overview has only the

@@ -20,7 +20,8 @@ use crate::clients::connect_without_starting;
 use crate::failure::Failure;
 use crate::output::{Output, human_bytes};
 use crate::print::restore::{
-    describe_changes, describe_kept, warn_if_unsealed, warn_of_encryption_keys, warn_of_unknown_changes,
+    describe_changes, describe_kept, describe_reverted, warn_if_unsealed, warn_of_encryption_keys,
+    warn_of_unknown_changes,
 };
 use crate::progress::Progress;
 use crate::steps::local::read_master_keys;
@@ -147,7 +148,7 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
     }
     let is_cluster = false;
     let mut variables = restore.variables;
-    let (mut restored, kept) = merge(loaded, merged, &mut variables, is_cluster, &keys)?;
+    let (mut restored, kept, reverted_variables) = merge(loaded, merged, &mut variables, is_cluster, &keys)?;
 
     let progress = Progress::spinner(output, "Writing the data directory");
     let member = restored.write(jump.unwrap_or(RevisionJump::By(0)), &config)?;
@@ -180,8 +181,12 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
         "cluster_id": format!("{:x}", cluster_id),
         "group_id": format!("{:x}", member.group_id),
         "kept": kept,
+        "reverted_variables": reverted_variables,
     });
-    output.print([vec![text], describe_kept(&kept)].concat().join("\n"), json)
+    let mut lines = vec![text];
+    lines.extend(describe_reverted(&reverted_variables));
+    lines.extend(describe_kept(&kept));
+    output.print(lines.join("\n"), json)
 }
 
 /// Returns the settings of the member whose data directory is created.

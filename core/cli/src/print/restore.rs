@@ -97,6 +97,12 @@ pub fn describe_kept(kept: &Kept) -> Vec<String> {
     lines
 }
 
+/// Returns the line that names the variables which a restore has taken back to the backup, if there are any.
+pub fn describe_reverted(variables: &[String]) -> Option<String> {
+    let names = join_abbreviated(variables.iter().cloned());
+    (!variables.is_empty()).then(|| format!("These variables are as in the backup again: {names}."))
+}
+
 /// Describes each kind of change, with the names that it concerns.
 pub fn describe_changes(kept: &Kept) -> Vec<String> {
     let mut lines = Vec::new();
@@ -138,7 +144,8 @@ pub fn warn_of_unreported_machines(restore: &cfgstore_backup::Restore, first: &N
     if !names.is_empty() && state.environments().next().is_some() {
         output.warn(&format!(
             "warning: these machines may keep serving their last values, so `env status` waits for each that had an \
-             environment until it reports: {}. Give one up with `cfgctl cluster remove NAME`",
+             environment until it reports: {}. If it lists a lost one, give that up with `cfgctl cluster remove NAME`. \
+             The other former members need no removal",
             join_abbreviated(names)
         ));
     }

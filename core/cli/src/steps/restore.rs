@@ -27,26 +27,29 @@ pub fn choose_variables(
         return Err(refusal());
     }
     stderr::say(&format!("these variables differ from the backup: {names}"));
-    match question::ask("Which shall the sites have? [current/backup]").as_deref() {
-        Some("c" | "current") => Ok(Some(RestoredVariables::Current)),
-        Some("b" | "backup") => Ok(Some(RestoredVariables::Backup)),
-        _ => Err(refusal()),
-    }
+    let choice = question::decide(
+        "Which shall the sites have? [current/backup]",
+        |answer| match answer {
+            "c" | "current" => Some(RestoredVariables::Current),
+            "b" | "backup" => Some(RestoredVariables::Backup),
+            _ => None,
+        },
+    );
+    choice.map(Some).ok_or_else(refusal)
 }
 
-/// Returns the store to write, and what it has kept of the present. `variables` is the option, and gets the user's answer.
+/// Returns the store to write, what it has kept of the present, and the variables that it takes back to the backup.
+/// `variables` is the option, and gets the user's answer.
 pub fn merge(
     mut backup: Loaded,
     present: &Present,
     variables: &mut Option<RestoredVariables>,
     is_cluster: bool,
     keys: &Keys,
-) -> Result<(Restore, Kept), Failure> {
+) -> Result<(Restore, Kept, Vec<String>), Failure> {
     let masters = keys.all();
-    *variables = choose_variables(
-        *variables,
-        present.differing_variables(&backup.store.state(), &masters),
-    )?;
+    let differing = present.differing_variables(&backup.store.state(), &masters);
+    *variables = choose_variables(*variables, differing.clone())?;
     let wants_old_variables = *variables == Some(RestoredVariables::Backup);
     let kept = present.merge_into(&mut backup, !wants_old_variables, is_cluster, &masters);
 
@@ -54,5 +57,10 @@ pub fn merge(
     if wants_old_variables {
         restore.release_variables();
     }
-    Ok((restore, kept))
+    let reverted = if wants_old_variables {
+        differing
+    } else {
+        Vec::new()
+    };
+    Ok((restore, kept, reverted))
 }

@@ -213,8 +213,26 @@ impl SetupPlan {
         }
     }
 
+    /// Returns whether the site's files may still have `stored` variables. A cleaned file keeps some plain lines, such as
+    /// those for a build, so the secrets decide if there are any.
+    pub(super) fn has_lines_to_clean(&self, stored: &ResolvedEnvironment) -> bool {
+        let is_telling = |name: &String| {
+            stored.secrets.contains(name) || (stored.secrets.is_empty() && stored.values.contains_key(name))
+        };
+        self.site.is_importing
+            || self
+                .load_file_values()
+                .is_none_or(|values| values.keys().any(is_telling))
+    }
+
     /// Returns the steps that the administrator should take now. `all_links` are the links after the move.
-    pub fn next_steps(&self, store: &Options, all_links: &Links, has_secrets: bool) -> Vec<NextStep> {
+    pub fn next_steps(
+        &self,
+        store: &Options,
+        all_links: &Links,
+        has_secrets: bool,
+        has_lines_to_clean: bool,
+    ) -> Vec<NextStep> {
         let site = &self.site;
         let name = &self.link.environment;
         let mut steps = Vec::new();
@@ -253,7 +271,7 @@ impl SetupPlan {
             steps.push(NextStep::SaveBackup);
         }
 
-        if !site.files.is_empty() {
+        if !site.files.is_empty() && has_lines_to_clean {
             let directory = std::path::absolute(&self.requested.directory).unwrap_or_default();
             steps.push(NextStep::Clean {
                 directory: directory.components().as_path().into(),

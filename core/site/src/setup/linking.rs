@@ -19,6 +19,7 @@ pub struct ProvenSite<'a> {
     links: CheckedLinks<'a>,
     report: ProofReport,
     warnings: Vec<SetupWarning>,
+    has_lines_to_clean: bool,
 }
 
 /// A site that gets its variables from the store.
@@ -26,6 +27,8 @@ pub struct MovedSite {
     pub links: WrittenLinks,
     pub report: ProofReport,
     pub warnings: Vec<SetupWarning>,
+    /// Whether `env clean` has anything to remove.
+    pub has_lines_to_clean: bool,
 }
 
 impl<'a> ProvenSite<'a> {
@@ -43,6 +46,7 @@ impl<'a> ProvenSite<'a> {
                 links,
                 report,
                 warnings: plan.find_warnings(stored),
+                has_lines_to_clean: plan.has_lines_to_clean(stored),
             }),
             Err(error) => Err(links.abandon(error).await),
         }
@@ -68,6 +72,7 @@ impl<'a> ProvenSite<'a> {
             links,
             report: self.report,
             warnings,
+            has_lines_to_clean: self.has_lines_to_clean,
         })
     }
 

@@ -30,8 +30,8 @@ use crate::arguments::{BackupRestore, Connection};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::print::restore::{
-    describe_kept, warn_if_unsealed, warn_of_encryption_keys, warn_of_lost_links, warn_of_new_ca,
-    warn_of_unknown_changes, warn_of_unreported_machines,
+    describe_kept, describe_reverted, warn_if_unsealed, warn_of_encryption_keys, warn_of_lost_links,
+    warn_of_new_ca, warn_of_unknown_changes, warn_of_unreported_machines,
 };
 use crate::steps::local::{LocalServer, lock_file, lock_stopped_server, path_failure};
 use crate::steps::restore;
@@ -60,6 +60,7 @@ struct StagedStore {
     restored: Restore,
     present: Present,
     kept: Kept,
+    reverted_variables: Vec<String>,
     /// `None` for a single host.
     member: Option<first_member::FirstMember>,
 }
@@ -170,7 +171,7 @@ impl Source {
         present.update_manifest(&mut manifest, &host.data_dir);
         let is_cluster = manifest.keychain.is_some();
         let variables = &mut self.arguments.variables;
-        let (mut restored, kept) =
+        let (mut restored, kept, reverted_variables) =
             restore::merge(self.loaded.clone(), &present, variables, is_cluster, &self.keys)?;
 
         let folder = data_dir::create_staging_dir(&host.data_dir, StagingPurpose::Restore);
@@ -211,6 +212,7 @@ impl Source {
             restored,
             present,
             kept,
+            reverted_variables,
             member,
         })
     }
@@ -278,6 +280,7 @@ impl Source {
         }
 
         let mut lines = vec![wording::restored(&self.description(), &host.data_dir, is_serving)];
+        lines.extend(describe_reverted(&staged.reverted_variables));
         lines.extend(describe_kept(&staged.kept));
         if let Some(member) = &staged.member {
             lines.extend(wording::describe_members(
@@ -291,6 +294,7 @@ impl Source {
             "revision": staged.restored.loaded.store.revision(),
             "serving": is_serving,
             "kept": staged.kept,
+            "reverted_variables": staged.reverted_variables,
             "kept_from": staged.present.source().map(Path::to_string_lossy),
             "written_meanwhile": late_keys,
             "joined_members": others.joined,

@@ -151,7 +151,12 @@ async fn link(
     let has_secrets = planned.preview.iter().any(|variable| variable.secret);
     Ok(MoveOutcome {
         sibling_warnings: siblings::shared_data_warnings(client, &plan.link.environment).await,
-        next_steps: plan.next_steps(client.options(), &site.links.all, has_secrets),
+        next_steps: plan.next_steps(
+            client.options(),
+            &site.links.all,
+            has_secrets,
+            site.has_lines_to_clean,
+        ),
         site,
     })
 }

@@ -117,6 +117,11 @@ fn roles_for_login(
     Ok(requested)
 }
 
+/// Returns whether a token has ended with its user. Its record stays until the next user is added.
+fn is_of_deleted_user(token: &TokenRecord, state: &State) -> bool {
+    token.kind == Kind::User && state.auth().user(&token.user).is_none()
+}
+
 /// Makes room for a new token. The tokens that a person has created for themselves count apart from all others.
 fn make_room_for_token(records: &mut JoinRecords, new: &TokenRecord) -> Result<(), Status> {
     let is_personal = new.signed_in_at.is_some();
@@ -319,8 +324,12 @@ impl Join {
         request: Request<pb::ListTokensRequest>,
     ) -> Reply<pb::ListTokensResponse> {
         self.ctx.read_as_root(&request.caller()).await?;
-        let (records, _) = self.load_records().await?;
-        let tokens = records.tokens.iter().map(|(id, token)| token.info(id)).collect();
+        let (records, state) = self.load_records().await?;
+        let valid = records
+            .tokens
+            .iter()
+            .filter(|(_, token)| !is_of_deleted_user(token, &state));
+        let tokens = valid.map(|(id, token)| token.info(id)).collect();
         Ok(Response::new(pb::ListTokensResponse { tokens }))
     }
 
@@ -388,7 +397,7 @@ impl Join {
             let state = self.ctx.member.state();
             records
                 .tokens
-                .retain(|_, token| token.kind != Kind::User || state.auth().user(&token.user).is_some());
+                .retain(|_, token| !is_of_deleted_user(token, &state));
             Ok(())
         })
         .await
