@@ -54,9 +54,9 @@ class OwnHost(Move):
             Path("/usr/local/bin", name).chmod(0o755)
             Path("/usr/local/bin", f"{name}.json").write_text(json.dumps(containers))
 
-    def try_clean(self):
+    def try_clean(self, *options):
         self.allow_cleaning()
-        return self.host.try_ctl("env", "clean", self.dir, "--yes")
+        return self.host.try_ctl("env", "clean", self.dir, "--yes", *options)
 
     def warnings_of_plan(self):
         done = self.setup("--dry-run")
@@ -146,10 +146,18 @@ def test_a_web_server_that_may_set_a_stored_variable_is_named(own, file, text):
     assert f"{file} may also set" in own.setup().stderr
 
 
-def test_a_pool_that_inherits_a_stored_variable_is_named(own):
-    own.serve(config="env[DB_HOST] = $DB_HOST\nclear_env = no")
-    said = own.warnings_of_plan()
-    assert re.search(r"pool www \S+ \S+ may also set DB_HOST", said) and "has clear_env=no" in said
+@pytest.mark.parametrize(
+    ("pool", "file", "text", "named"),
+    [
+        ("env[DB_HOST] = $DB_HOST", "other", "", "DB_HOST of pool www"),
+        ("clear_env = no", "other", "", "inherits with clear_env=no"),
+        ("", "/etc/apache2/sites-enabled/shop.conf", "DocumentRoot {}\nSetEnv DB_HOST db2", "DB_HOST of /etc/apache2"),
+    ],
+)
+def test_an_unknown_value_of_the_sites_server_stops_the_move(own, pool, file, text, named):
+    own.write({file: text.format(own.dir)}).serve(config=pool)
+    assert named in own.refusal()
+    assert named in own.setup("--allow-changes").stdout
 
 
 def test_a_dry_run_names_what_would_stop_the_move(own):
@@ -158,41 +166,30 @@ def test_a_dry_run_names_what_would_stop_the_move(own):
     assert "DB_HOST of /etc/nginx/nginx.conf" in own.refusal()
 
 
-@pytest.mark.parametrize(
-    ("file", "lacking", "line"),
-    [
-        ("/etc/supervisor/conf.d/shop.conf", "[program:shop]\ncommand=%s\n", "autorestart=true"),
-        ("/etc/systemd/system/shop.service", "[Service]\nExecStart=%s\nRestart=on-failure\n", "Restart=always"),
-    ],
-)
-def test_a_supervisor_that_would_not_restart_a_worker_is_named(own, file, lacking, line):
-    text = lacking % f"/usr/bin/php {own.dir}/artisan queue:work"
-    assert f"{file} would not start it again; set {line}" in own.write({file: text}).warnings_of_plan()
-    assert file not in own.write({file: f"{text}{line}\n"}).warnings_of_plan()
-
-
 def test_jobs_that_enter_the_site_for_its_file_are_named(own):
     script = '#!/bin/sh\ncd "$(dirname "$0")/.."\nexport $(xargs <.env)\n'
     crontabs = {"dump": f"cd {own.dir} && . ./.env", "script": f"{own.dir}/bin/dump", "other": "cd /tmp && . ./.env"}
     own.write({f"/etc/cron.d/{name}": f"@daily root {job}\n" for name, job in crontabs.items()})
     own.write({"bin/dump": script}).plan()
     done = own.try_clean()
-    assert set(re.findall(r"warning: (\S+) reads", done.stderr)) == {"/etc/cron.d/dump", f"{own.dir}/bin/dump"}
-    assert "Looked for other readers in crontabs" in done.stdout
+    assert set(re.findall(r"(\S+) reads", done.stderr)) == {"/etc/cron.d/dump", f"{own.dir}/bin/dump"}
+    assert done.returncode and PASSWORD in (own.dir / ".env").read_text()
+    assert "Looked for other readers in crontabs" in own.try_clean("--force").stdout
 
 
 @pytest.mark.parametrize("is_running", [True, False])
-def test_the_variables_of_a_compose_project_stay_if_it_has_a_container(own, is_running):
+def test_the_variables_of_a_compose_project_stay(own, is_running):
     project = own.dir if is_running else "/srv/other"
     labels = {"com.docker.compose.project.working_dir": str(project)}
     own.set_engine([{"Name": "/redis", "Mounts": None, "Config": {"Labels": labels, "Env": None}}])
     service = "services:\n  redis:\n    command: redis-server --requirepass ${REDIS_PASSWORD}\n"
     own.write({"compose.yaml": service + "    environment:\n      DB_HOST: own\n"}).plan()
 
-    done = own.try_clean()
-    kept = set(re.findall(r"(?m)^\w+(?==)", (own.dir / ".env").read_text()))
-    assert kept == ({"APP_ENV", "REDIS_PASSWORD", "COMPOSE_PROJECT_NAME"} if is_running else {"APP_ENV"})
-    assert ("fills in COMPOSE_PROJECT_NAME, REDIS_PASSWORD" in done.stderr) != is_running
+    for options in [], ["--force"]:
+        own.try_clean(*options)
+        kept = set(re.findall(r"(?m)^\w+(?==)", (own.dir / ".env").read_text()))
+        stays = is_running or not options
+        assert kept == ({"APP_ENV", "REDIS_PASSWORD", "COMPOSE_PROJECT_NAME"} if stays else {"APP_ENV"})
 
 
 @pytest.mark.parametrize(
@@ -213,10 +210,13 @@ def test_the_advice_for_releases_beside_the_site_covers_the_next_one(own):
     own.dir.rename(releases / "20270101120000")
     own.dir.symlink_to(releases / "20270101120000")
     advice = r"`sudo (cfgctl env setup [^`]* --link [^`]*)`"
-    (command,) = re.findall(advice, own.setup().stderr)
-    assert re.findall(advice, own.try_clean().stderr) == [command]
+    assert "--link" in own.refusal()
+    (command,) = re.findall(advice, own.setup("--link", own.dir).stderr)
+    refused = own.try_clean()
+    assert refused.returncode and re.findall(advice, refused.stderr) == [command]
 
     own.sh(f"{command} --yes")
+    assert own.try_clean().returncode == 0
     run("cp", "-a", releases / "20270101120000", releases / "20270102120000")
     assert own.sh(f"php {releases}/20270102120000/index.php") == PASSWORD
     assert "has no link" not in refusal(own.host, "env", "unlink", own.dir)

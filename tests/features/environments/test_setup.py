@@ -59,8 +59,26 @@ def test_no_file_is_cleaned_that_compose_gives_to_containers(move, has_container
         move.write({"compose.yaml": "services: {app: {environment: {CFGSTORE_ENVIRONMENT: shop/prod}}}"})
     else:
         move.plan("--reader=laravel")
-        assert "warning: Compose gives" in move.host.try_ctl("env", "clean", move.dir, "--dry-run").stderr
-    assert "Cleaned" in move.clean()
+    move.allow_cleaning()
+    done = move.host.try_ctl("env", "clean", move.dir, "--yes")
+    if not has_containers:
+        assert done.returncode and "Compose gives" in done.stderr
+        done = move.host.try_ctl("env", "clean", move.dir, "--yes", "--force")
+    assert "Cleaned" in done.stdout
+
+
+@pytest.mark.parametrize(
+    "lines", ["QUEUE_CONNECTION=redis\nREDIS_HOST=redis1\n", f"DATABASE_URL=mysql://shop:{PASSWORD}@db1/orders\n"]
+)
+def test_a_site_that_shares_the_data_of_another_environment_needs_yes(move, lines):
+    move.write({".env": lines}).host.ctl("env", "import", "shop/staging", move.dir / ".env")
+    refused = refusal(move.host, "env", "setup", PROD, move.dir)
+    assert f"{PROD} and shop/staging share" in refused and "would share its data" in refused
+    assert PROD not in move.host.ctl("env", "list")
+    assert " share " in move.setup().stderr and move.links.exists()
+
+    move.write({"../staging/index.php": ""})
+    assert "would share its data" in refusal(move.host, "env", "link", "shop/staging", move.world.dir / "staging")
 
 
 def test_an_application_without_a_dotenv_file_is_told_what_to_do(move):

@@ -22,6 +22,9 @@ use cfgstore_links::{Link, Links, SYMLINK, is_application, path_after_switch};
 use super::named::{resolve_link_directory, unusable_directory_error};
 use crate::access::owner_of;
 
+/// A date has at least so many digits.
+const MIN_DATE_DIGITS: usize = 8;
+
 /// The folders of one deployed application.
 pub struct DeploymentLayout {
     /// The real path of the folder with the application or its releases.
@@ -61,6 +64,13 @@ fn site_root_of(copies: &Path) -> &Path {
         }
         _ => copies,
     }
+}
+
+/// Returns whether a folder's name has a date, as in `20270101120000` or `shop-2027-01-01`.
+pub(crate) fn is_named_by_date(folder: &Path) -> bool {
+    let name = folder.file_name().unwrap_or_default().to_string_lossy();
+    let mut numbers = name.split(|letter: char| !letter.is_ascii_digit() && letter != '-');
+    numbers.any(|number| number.bytes().filter(u8::is_ascii_digit).count() >= MIN_DATE_DIGITS)
 }
 
 impl DeploymentLayout {
@@ -105,7 +115,8 @@ impl DeploymentLayout {
     fn from_single_copy(absolute: &Path, live: &Path) -> io::Result<DeploymentLayout> {
         let root = real_path(absolute)?;
         Ok(DeploymentLayout {
-            directory: Some(root.clone()),
+            // A folder with a date is one release, and a link of it would miss the next.
+            directory: (!is_named_by_date(&root)).then(|| root.clone()),
             root,
             application: real_path(live)?,
         })
@@ -123,10 +134,11 @@ impl DeploymentLayout {
         // A symbolic link with another name than `current` gives no pattern. If deployments may switch it to another
         // target, no directory is safe to link.
         if !switch_symlink.ends_with(CURRENT) {
-            // Switching is likely if its target lies beside it, among releases, or in a folder that PHP takes for a
-            // copy.
+            // Switching is likely if its target lies beside it or among releases, has a date, or lies in a folder that
+            // PHP takes for a copy.
             let may_be_switched = folder_of_copies == parent
                 || holds_releases
+                || is_named_by_date(&target)
                 || path_after_switch(switch_symlink, &target).is_some();
             return Ok(DeploymentLayout {
                 root: application.clone(),

@@ -17,6 +17,7 @@ mod surprises;
 
 pub use cfgstore_links::frameworks::Framework;
 pub use destination::{ExportTarget, check_export_folder};
+pub(crate) use layout::is_named_by_date;
 pub use layout::{DeploymentLayout, placeholder_links};
 pub(crate) use loading::{LoadError, MAX_INPUT_BYTES};
 pub use loading::{

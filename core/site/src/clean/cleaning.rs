@@ -22,8 +22,7 @@ use cfgstore_links::dotenv::{self, ReadText};
 use cfgstore_links::resolve::ForeignSymlink;
 use cfgstore_links::{KEEP_CONFIG_CACHE, describe_unlisted_tools};
 
-use super::containers::ContainerNeeds;
-use super::files::{CLEANED_FILE_COMMENT, DotenvFile, SiteFiles, SkipReason};
+use super::files::{CLEANED_FILE_COMMENT, DotenvFile, SiteFiles, SkipReason, compose_folders};
 use super::known::StoredValueHistory;
 use super::site::LinkedSite;
 use crate::access::{Launcher, SiteReader, writer};
@@ -58,8 +57,6 @@ pub enum CleanFinding {
     KeptCache(PathBuf),
     /// Requests load this cache of Laravel's, although the link does not keep it.
     UnexpectedCache(PathBuf),
-    /// These Compose files take variables from a file that loses them.
-    ComposeReferences { files: Vec<PathBuf>, names: Vec<String> },
     /// Compose gives this file to containers. If the site was imported with another reader than Compose's, the Compose
     /// file may serve only developers.
     EnvFile { file: PathBuf, is_read_by_compose: bool },
@@ -76,6 +73,8 @@ pub enum CleanFinding {
 pub struct DependentPrograms {
     /// These would fail without the lines.
     pub obstacles: Vec<CleanFinding>,
+    /// These would fail if they are in use here, which only the administrator knows. `--force` overrules them.
+    pub suspects: Vec<CleanFinding>,
     /// These might need the lines, but do not prevent the cleaning.
     pub warnings: Vec<CleanFinding>,
 }
@@ -87,8 +86,6 @@ pub struct CleanPlan<'a> {
     servers: HostServers,
     /// Whether a container engine has said what runs on this machine.
     has_container_engine: bool,
-    /// The real paths of the dotenv files from which the Compose projects of those containers fill in `${NAME}`.
-    compose_dotenv_files: Vec<PathBuf>,
     /// The values that the store has or had.
     stored_values: StoredValueHistory,
     /// The copies of the application, the live one first.
@@ -102,10 +99,12 @@ pub struct CleanPlan<'a> {
 
 impl<'a> CleanPlan<'a> {
     /// Reads the store and the site's files, and decides which lines and caches can go. It changes nothing.
+    /// `is_forced` says that no Compose file counts unless its project has a container.
     pub async fn plan(
         site: &'a LinkedSite,
         client: &Client,
         timeout: Duration,
+        is_forced: bool,
     ) -> Result<CleanPlan<'a>, Error> {
         let link = &site.links[0];
         let servers = HostServers::find(Some(client.options()), timeout);
@@ -135,7 +134,8 @@ impl<'a> CleanPlan<'a> {
             ));
         }
         let containers = list_containers(&Launcher::new(timeout));
-        let files = site_files.plan_files(&copies, &stored_values, containers.as_deref().unwrap_or_default());
+        let existing = containers.as_deref().unwrap_or_default();
+        let files = site_files.plan_files(&copies, &stored_values, existing, is_forced);
 
         // Laravel's cached configuration has the secrets too. If requests still load such a cache despite the link, no
         // cache is known to be unused, and all of them stay.
@@ -154,12 +154,6 @@ impl<'a> CleanPlan<'a> {
             reader,
             servers,
             has_container_engine: containers.is_some(),
-            compose_dotenv_files: containers
-                .unwrap_or_default()
-                .into_iter()
-                .filter_map(|container| container.project)
-                .flat_map(|project| project.dotenv)
-                .collect(),
             stored_values,
             copies,
             files,
@@ -306,11 +300,12 @@ impl<'a> CleanPlan<'a> {
             findings.obstacles.extend(unrecorded.map(CleanFinding::Process));
         }
         self.check_php_servers(&mut findings);
-        // Warn of a link that covers only the present target of a symbolic link, which a deployment may switch.
+        // A deployment may switch a symbolic link of which a link covers only the present target.
         let only_targets = links
             .iter()
             .filter_map(|link| check_covers_only_target(link, all));
-        findings.warnings.extend(only_targets.map(CleanFinding::Link));
+        findings.suspects.extend(only_targets.map(CleanFinding::Link));
+        findings.suspects.extend(self.find_unlisted_tools().map(CleanFinding::Link));
         // Try each link as the host's PHP programs. Failures are obstacles only if the link works for none of them.
         for verdict in probe_links(links, all, &[], timeout) {
             if verdict.working.is_empty() {
@@ -358,25 +353,17 @@ impl<'a> CleanPlan<'a> {
 
     /// Finds the containers and jobs that read a file without PHP.
     fn check_containers_and_jobs(&self, findings: &mut DependentPrograms) {
-        let env_files = Vec::from_iter(
-            self.copies
-                .iter()
-                .flat_map(|copy| compose::find_env_files(&self.reader, copy)),
-        );
         let is_read_by_compose = self.site.record.reader() == Some(DotenvLibrary::Compose);
 
         for dotenv in self.contents.keys().map(|position| &self.files[*position]) {
             let file = dotenv.real_path();
-            // If an existing container's project takes `${NAME}` from this file, the plan has kept those lines already,
-            // and no warning is needed.
-            if !self.compose_dotenv_files.iter().any(|used| used == file) {
-                findings.warnings.extend(self.find_compose_references(dotenv));
-            }
-            if env_files.iter().any(|env_file| env_file.path == file) {
+            let folders = compose_folders(&self.copies, &self.site.record, file).into_iter();
+            let mut env_files = folders.flat_map(|folder| compose::find_env_files(&self.reader, folder));
+            if env_files.any(|env_file| env_file.path == file) {
                 let list = if is_read_by_compose {
                     &mut findings.obstacles
                 } else {
-                    &mut findings.warnings
+                    &mut findings.suspects
                 };
                 list.push(CleanFinding::EnvFile {
                     file: file.into(),
@@ -384,7 +371,7 @@ impl<'a> CleanPlan<'a> {
                 });
             }
             for job in jobs::find_jobs_reading(file, &self.reader) {
-                findings.warnings.push(CleanFinding::Job {
+                findings.suspects.push(CleanFinding::Job {
                     job,
                     file: file.into(),
                     environment: self.site.environment.to_string(),
@@ -393,25 +380,9 @@ impl<'a> CleanPlan<'a> {
         }
     }
 
-    /// Finds the removed variables that the site's Compose files use, although no container of theirs was found. The
-    /// project may be down for a moment, or run in a user's own engine.
-    fn find_compose_references(&self, dotenv: &DotenvFile) -> Option<CleanFinding> {
-        self.copies.iter().find_map(|copy| {
-            let needs = ContainerNeeds::guess_from_compose_files(dotenv.real_path(), copy, &self.reader);
-            let names = dotenv
-                .removed_names()
-                .into_iter()
-                .filter(|name| needs.includes_variable(name));
-            Some(CleanFinding::ComposeReferences {
-                names: collect_non_empty(names.map(String::from))?,
-                files: compose::find_compose_files(copy),
-            })
-        })
-    }
-
     /// Finds the live copy's command-line tools, such as `wp`, that the link does not name, and that so still read the
     /// files.
-    pub fn find_unlisted_tools(&self) -> Option<LinkFinding> {
+    fn find_unlisted_tools(&self) -> Option<LinkFinding> {
         describe_unlisted_tools(self.copies.first()?, &self.site.links[0]).map(LinkFinding::UnlistedTools)
     }
 

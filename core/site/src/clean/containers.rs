@@ -62,14 +62,14 @@ impl ContainerNeeds {
         needs
     }
 
-    /// Guesses the needs from the Compose files in one `copy` of the site, such as a release, for a project that has no
-    /// container now.
-    pub fn guess_from_compose_files(file: &Path, copy: &Path, reader: &SiteReader) -> ContainerNeeds {
-        let mut needs = ContainerNeeds::default();
-        if resolve_path(&copy.join(".env")).is_some_and(|dotenv| dotenv == file) {
-            needs.words = DotenvUsage::scan(reader, copy, &[]).words;
+    /// Adds the needs of the Compose files in these `folders`, whose project has no container now. It may be down for a
+    /// moment, or run in a user's own engine.
+    pub fn add_compose_files(&mut self, file: &Path, folders: &[&Path], reader: &SiteReader) {
+        for folder in folders {
+            if resolve_path(&folder.join(".env")).is_some_and(|dotenv| dotenv == file) {
+                self.words.extend(DotenvUsage::scan(reader, folder, &[]).words);
+            }
         }
-        needs
     }
 
     /// Returns whether Compose takes a variable from the file. If any project fills in from the file, that includes

@@ -41,7 +41,7 @@ pub enum KeepReason {
     Referred,
     /// The front end's build reads it.
     ForBuild,
-    /// A Compose project on this machine takes it from the file.
+    /// A Compose file takes it from the file.
     ForCompose,
     /// In Symfony's dump, it has the value of a committed file.
     Default,
@@ -108,12 +108,13 @@ pub(super) struct SiteFiles<'a> {
 
 impl SiteFiles<'_> {
     /// Reads the dotenv files of all copies, and decides for each line whether it stays. A file that several copies
-    /// share is returned once.
+    /// share is returned once. With `is_forced`, only a Compose project that has a container keeps lines.
     pub fn plan_files(
         &self,
         copies: &[PathBuf],
         stored_values: &StoredValueHistory,
         containers: &[Container],
+        is_forced: bool,
     ) -> Vec<DotenvFile> {
         let site = self.site;
         let dump = (site.framework == Framework::Symfony).then_some(DOTENV_DUMP);
@@ -137,7 +138,10 @@ impl SiteFiles<'_> {
                     continue;
                 };
 
-                let needs = ContainerNeeds::find(&real, containers, site, self.reader);
+                let mut needs = ContainerNeeds::find(&real, containers, site, self.reader);
+                if !is_forced {
+                    needs.add_compose_files(&real, &compose_folders(copies, site, &real), self.reader);
+                }
                 // A file that a container reads is spared. The exception is a site that was imported as a Compose
                 // project, where such a container stops the whole command instead.
                 if file.spared.is_none() && site.reader() != Some(DotenvLibrary::Compose) {
@@ -270,6 +274,14 @@ impl SiteFiles<'_> {
                 && self.site.contains(&before_star(&place.link.directory))
         })
     }
+}
+
+/// Returns the folders in which a Compose project may use the dotenv file with the real path `file`.
+pub(super) fn compose_folders<'a>(copies: &'a [PathBuf], site: &'a SiteRecord, file: &'a Path) -> Vec<&'a Path> {
+    let mut folders = BTreeSet::from_iter(copies.iter().map(PathBuf::as_path));
+    folders.insert(&site.root);
+    folders.extend(file.parent());
+    folders.into_iter().collect()
 }
 
 pub(super) fn dialect_of(site: &SiteRecord) -> Dialect {

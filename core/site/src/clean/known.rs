@@ -17,6 +17,8 @@ pub(super) struct StoredValueHistory {
     pub present: BTreeMap<String, String>,
     /// The names of the secrets among the variables.
     pub secrets: BTreeSet<String>,
+    /// When each variable was last written, as far as the history knows.
+    pub written_unix_ms: BTreeMap<String, u64>,
     /// Every present or earlier value, as the variable's name and a template. In a template, `${NAME}` is a reference,
     /// and a literal `${` is escaped. The present and the oldest values are also here with their references resolved.
     texts: BTreeSet<(String, String)>,
@@ -53,6 +55,13 @@ impl StoredValueHistory {
         let history = client
             .history(&HistoryQuery::of(Range::prefix(environment.folder())))
             .await?;
+        let mut written_unix_ms = BTreeMap::new();
+        for change in &history {
+            if let Some((_, name)) = Name::of_key(&change.key) {
+                let name = String::from_utf8_lossy(name).into_owned();
+                written_unix_ms.insert(name, change.time_unix_ms as u64);
+            }
+        }
         let earlier = history.iter().filter_map(|change| {
             let (_, name) = Name::of_key(&change.key)?;
             Some((
@@ -86,8 +95,14 @@ impl StoredValueHistory {
         Ok(StoredValueHistory {
             present: present.values,
             secrets: present.secrets,
+            written_unix_ms,
             texts,
         })
+    }
+
+    /// Returns whether a variable has or had a resolved value.
+    pub fn has_had(&self, name: &str, value: &str) -> bool {
+        self.texts.contains(&(name.to_owned(), Text::literal(value).template()))
     }
 
     /// Returns whether the store has or had the value of a line, or the line is empty. `pieces` are the value as it is

@@ -7,12 +7,14 @@ mod known;
 mod site;
 
 mod files;
+mod hand_edits;
 
 mod cleaning;
 mod restoring;
 
 pub use cleaning::{CleanFinding, CleanPlan, DependentPrograms};
 pub use files::{DotenvFile, KeepReason, SkipReason};
+pub use hand_edits::find_hand_edits;
 pub(crate) use restoring::RestoreError;
 pub use restoring::{FileRestorer, RestoredFile, RestoredFiles};
 pub use site::LinkedSite;

@@ -21,12 +21,10 @@ use super::finding::{LinkFinding, LinkVerdict, collect_non_empty};
 use super::folders::{is_covered_by_link, live_copy};
 use super::lines::NewLines;
 use crate::access::SiteReader;
-use crate::application::load_dotenv_values;
+use crate::application::{is_named_by_date, load_dotenv_values};
 
 /// The variables that name an application's database.
 const DATABASE_VARIABLES: [&str; 4] = ["DATABASE_URL", "DB_DATABASE", "DB_NAME", "DB_URL"];
-/// A folder's name counts as a date if it has a number with this many digits, as in `2024-05-01`.
-const MIN_DATE_DIGITS: usize = 8;
 
 /// Tells by a folder's dotenv files whether it is a copy of the application.
 struct SiteMatcher<'a> {
@@ -170,15 +168,11 @@ pub(crate) fn check_covers_only_target(link: &Link, all_links: &Links) -> Option
 
 /// Returns whether a folder is named by a date, and lies beside the target of one of the `site_links`.
 fn is_dated_release(folder: &Path, site_links: &[&Link]) -> bool {
-    let name = folder.file_name().unwrap_or_default().to_string_lossy();
-    let mut numbers = name.split(|letter: char| !letter.is_ascii_digit() && letter != '-');
-    let has_date = numbers.any(|number| number.bytes().filter(u8::is_ascii_digit).count() >= MIN_DATE_DIGITS);
-
     let is_beside_target = |link: &&Link| {
         link.directory.is_symlink()
             && real_path(&link.directory).is_ok_and(|target| target.parent() == folder.parent())
     };
-    has_date && site_links.iter().any(is_beside_target)
+    is_named_by_date(folder) && site_links.iter().any(is_beside_target)
 }
 
 /// Finds a `current` nearby that points at the directory. `cfgctl env link ENV .` inside `current` names the present

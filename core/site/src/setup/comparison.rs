@@ -35,6 +35,8 @@ pub enum ConfigMismatch {
         names: Vec<String>,
         likely_cause: ChangeCause,
     },
+    /// The site may get these variables from its web server, with values that cannot be compared.
+    ReplacesServerVariables(Vec<String>),
     /// CakePHP would skip its dotenv file, and the store lacks these variables.
     CakephpLacksVariables(Vec<String>),
 }
@@ -110,6 +112,8 @@ pub(super) struct SiteFacts<'a> {
     pub allows_changes: bool,
     pub file_values: Values,
     pub nginx_params: &'a [FastcgiParam],
+    /// The stored variables that the web server may set to unknown values, each with its place.
+    pub server_variables: Vec<String>,
     pub stored: &'a ResolvedEnvironment,
 }
 
@@ -125,6 +129,13 @@ impl SiteFacts<'_> {
         let mut changed = settings.changed;
         changed.extend(nginx_changes);
         changed.extend(self.overridden_file_values());
+
+        if changed.is_empty() && !self.server_variables.is_empty() && !self.allows_changes {
+            return Err(ConfigMismatch::ReplacesServerVariables(
+                self.server_variables.clone(),
+            ));
+        }
+        changed.extend(self.server_variables.iter().cloned());
 
         if changed.is_empty() {
             return Ok(if !self.is_code_run {

@@ -13,12 +13,12 @@ use cfgstore_link_values::Fingerprint;
 use cfgstore_links::dotenv::{self, ReadText};
 use cfgstore_links::file::read_links_or_empty;
 use cfgstore_links::frameworks::Framework;
-use cfgstore_links::{CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, Links, document_roots, is_application};
+use cfgstore_links::{CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, Links, is_application};
 use cfgstore_local::environment::ResolvedEnvironment;
 
 use super::plan::SetupPlan;
 use crate::link::{HostUsage, collect_non_empty, find_running_commands};
-use crate::php::mentions::{self, Mentions};
+use crate::php::mentions;
 use crate::php::{LinkObstacle, PhpRuntime, other_servers};
 
 /// A warning about a move.
@@ -46,10 +46,6 @@ pub enum SetupWarning {
     UnreadSettings(Vec<PathBuf>),
     /// A Laravel application lacks this file, which deployment tools expect.
     NoDotenvReason(PathBuf),
-    /// php-fpm hides the variables that this pool keeps from its master.
-    InheritedPoolVariables { pool: String },
-    /// A queue worker exits after each change, and the service in this file would not start it again.
-    WorkerStaysDown { file: PathBuf, is_systemd_unit: bool },
     /// A server of a kind whose settings cannot be read, such as php-cgi, ignores links.
     OtherServer(LinkObstacle),
 }
@@ -127,20 +123,7 @@ impl SetupPlan {
                 .extend(collect_non_empty(stored.secrets.clone()).map(SetupWarning::SecretsInServerArray));
         }
 
-        // Only a first link newly outranks the web server's variables.
-        if self.current_link.is_none() {
-            warnings.extend(self.check_server_variables(stored));
-        }
-        if !self.link.no_restart {
-            warnings.extend(
-                self.unrestarted_workers
-                    .iter()
-                    .map(|worker| SetupWarning::WorkerStaysDown {
-                        file: worker.file.clone(),
-                        is_systemd_unit: worker.is_systemd_unit,
-                    }),
-            );
-        }
+        warnings.extend(self.check_server_variables(stored));
         let has_site_user =
             |server: &PhpRuntime| server.user.is_none_or(|user| self.users.contains_key(&user));
         let other_servers = other_servers::find().into_iter().filter(has_site_user);
@@ -157,32 +140,14 @@ impl SetupPlan {
         mentions::find_config_paths().into_iter().collect()
     }
 
-    /// Finds the stored variables that the site may get from its web server or its pool today.
+    /// Warns of the stored variables in those settings of a web server that may belong to another site.
     fn check_server_variables(&self, stored: &ResolvedEnvironment) -> Vec<SetupWarning> {
         let mut warnings = Vec::new();
-        let mut places = mentions::find_config_paths();
-        places.extend(document_roots(&self.application).map(|root| root.join(".htaccess")));
+        let found = self.find_server_variables(&stored.values);
 
-        for server in &self.servers.serving {
-            let Some(own) = &server.pool else { continue };
-            let inherited = own.pool.inherited_names().into_iter();
-            if let Some(names) = collect_non_empty(inherited.filter(|name| stored.values.contains_key(name)))
-            {
-                let place = server.name.clone();
-                warnings.push(SetupWarning::ServerMaySet { place, names });
-            }
-            if own.pool.inherits_master_variables() {
-                places.extend(mentions::find_service_files(own.master));
-                let pool = server.name.clone();
-                warnings.push(SetupWarning::InheritedPoolVariables { pool });
-            }
-        }
-
-        // Search the servers' settings. A host with many sites has a file for each, so files that mention the same
-        // variables share one warning.
-        let found = Mentions::find(places, &self.reader, &stored.values);
+        // A host with many sites has a file for each, so files that mention the same variables share one warning.
         let mut files_by_names = BTreeMap::<_, Vec<_>>::new();
-        for (file, names) in found.names_by_file {
+        for (file, names) in found.elsewhere {
             files_by_names
                 .entry(names)
                 .or_default()

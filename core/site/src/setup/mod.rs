@@ -15,6 +15,8 @@ mod record;
 
 mod plan;
 
+mod server_variables;
+
 mod findings;
 mod runner;
 

@@ -20,7 +20,7 @@ use super::users::{ServerSelection, TasksByUser, UserSearch};
 use crate::access::SiteReader;
 use crate::application::{DeploymentLayout, NoDotenvReason, SiteRecord, load_values_from};
 use crate::link::{LinkOptions, LinksFile, linked_user_ids};
-use crate::php::{PhpRuntime, jobs, nginx};
+use crate::php::{PhpRuntime, nginx};
 
 /// The plan for moving one site.
 pub struct SetupPlan {
@@ -39,8 +39,6 @@ pub struct SetupPlan {
     pub servers: ServerSelection,
     /// The variables that nginx passes to the site.
     pub(super) nginx_params: Vec<nginx::FastcgiParam>,
-    /// The site's queue workers that nothing would start again after they have exited for a change.
-    pub(super) unrestarted_workers: Vec<jobs::UnrestartedWorker>,
     /// The unix users that run the site, with the tasks of each.
     pub users: TasksByUser,
     /// The options of the new link.
@@ -86,8 +84,6 @@ impl SetupPlan {
         let recorded_pools = Vec::from_iter(repeated.iter().flat_map(|link| link.pools()));
         let servers = find_servers(&search, &site, &options.link.pools, &recorded_pools, timeout)?;
         let nginx_params = nginx::find_fastcgi_params(|text| search.is_mentioned_via_symlink(text));
-        let unrestarted_workers =
-            jobs::find_unrestarted_workers(|text| search.is_mentioned_via_symlink(text));
         let mut users = search.users(&servers);
         if servers.serving.is_empty() {
             search.add_idle_web_users(&store.web_users, &mut users);
@@ -130,14 +126,13 @@ impl SetupPlan {
             current_link,
             servers,
             nginx_params,
-            unrestarted_workers,
             users,
             link,
         })
     }
 
     /// Returns whether the site has a link to this environment already.
-    pub(super) fn is_repeated(&self) -> bool {
+    pub fn is_repeated(&self) -> bool {
         self.current_link
             .as_ref()
             .is_some_and(|link| link.environment() == self.site.environment)

@@ -142,6 +142,7 @@ impl Proof {
             allows_changes: plan.requested.allow_changes,
             file_values: plan.load_file_values().unwrap_or_default(),
             nginx_params: &plan.nginx_params,
+            server_variables: plan.find_server_variables(&stored.values).of_site,
             stored,
         }
     }

@@ -8,8 +8,8 @@ use cfgstore_common::printable;
 use cfgstore_import::DOTENV_DUMP;
 use cfgstore_link_values::wording::OWN_CACHE_ADVICE;
 
+use super::list_names;
 use super::php::describe_missing_extension;
-use super::{list_names, list_paths};
 use crate::clean::{CleanFinding, CleanPlan, KeepReason, RestoreError, SkipReason};
 use crate::php::jobs;
 
@@ -41,7 +41,7 @@ impl Display for KeepReason {
             KeepReason::AppEnv => "a program without the link must know where it runs",
             KeepReason::Referred => "a remaining line refers to them",
             KeepReason::ForBuild => "the front end's build reads them",
-            KeepReason::ForCompose => "a Compose project on this machine takes them from this file",
+            KeepReason::ForCompose => "Compose takes them from this file; if that project does not run here, add --force",
             KeepReason::Default => "they are the defaults of the committed files, which Symfony does not read beside this one",
             KeepReason::Unstored => "the store does not give them",
             KeepReason::UnknownValue => "the store never had these values; it outranks them, so store or delete them yourself",
@@ -101,12 +101,6 @@ impl Display for CleanFinding {
                 out,
                 "{} stays, and holds the secrets, because the site's requests load it, and so follow no change; {OWN_CACHE_ADVICE}",
                 printable(&file.to_string_lossy())
-            ),
-            CleanFinding::ComposeReferences { files, names } => write!(
-                out,
-                "Compose fills in {} for {} from a file that loses them, and no container of that project was found; if it runs here, put those lines back, or run Compose with `cfgctl env run`",
-                names.join(", "),
-                printable(&list_paths(files))
             ),
             CleanFinding::EnvFile {
                 file,

@@ -172,23 +172,6 @@ impl Display for SetupWarning {
                 "these settings of a web server could not be read, and the link outranks any variable that they set: {}",
                 list_paths(files)
             ),
-            SetupWarning::InheritedPoolVariables { pool } => write!(
-                out,
-                "{pool} has clear_env=no, and php-fpm hides the variables of its master; the link outranks those, so compare them with the store"
-            ),
-            SetupWarning::WorkerStaysDown {
-                file,
-                is_systemd_unit,
-            } => write!(
-                out,
-                "a queue worker exits after each change, and {} would not start it again; set {} there, or repeat this command with --no-restart",
-                file.display(),
-                if *is_systemd_unit {
-                    "Restart=always"
-                } else {
-                    "autorestart=true"
-                }
-            ),
             SetupWarning::OtherServer(obstacle) => {
                 write!(out, "if it serves this site, it stays on the files: {obstacle}")
             }
@@ -343,6 +326,9 @@ fn describe_mismatch(mismatch: &ConfigMismatch) -> Message {
         ConfigMismatch::ValuesWouldChange { names, likely_cause } =>
             cause!("the application would get other values for {}", list_names(names))
                 .hint(hint_for_changed_values(likely_cause)),
+        ConfigMismatch::ReplacesServerVariables(names) =>
+            cause!("the link would replace what the site may get from its web server: {}", list_names(names))
+                .hint("put the values with which the site runs into its dotenv files, or into the store if it has them, and remove them from the server. If those are the same already, add --allow-changes"),
         ConfigMismatch::CakephpLacksVariables(names) =>
             cause!("CakePHP cannot combine its file with real variables, and the store lacks {}", list_names(names))
                 .hint("store those with `cfgctl env set`"),

@@ -11,11 +11,13 @@ use cfgstore_common::fnv1a;
 use cfgstore_links::frameworks::laravel::{APP_NAME, TYPICAL_VARIABLES};
 
 /// The variables that say where data is.
-pub(super) const ADDRESS_VARIABLES: &str = "APP_NAME CACHE_PREFIX DATABASE_URL DB_CONNECTION DB_DATABASE DB_HOST DB_PORT \
-    DB_SOCKET DB_URL HORIZON_PREFIX REDIS_CACHE_DB REDIS_DB REDIS_HOST REDIS_PORT REDIS_PREFIX REDIS_URL";
+pub(super) const ADDRESS_VARIABLES: &str = "APP_NAME CACHE_PREFIX DATABASE_URL DB_CONNECTION DB_DATABASE DB_HOST DB_NAME \
+    DB_PORT DB_SOCKET DB_URL HORIZON_PREFIX REDIS_CACHE_DB REDIS_DB REDIS_HOST REDIS_PORT REDIS_PREFIX REDIS_URL";
 const QUEUE_DRIVERS: &str = "QUEUE_CONNECTION QUEUE_DRIVER";
 const CACHE_DRIVERS: &str = "CACHE_STORE CACHE_DRIVER";
 const OTHER_DRIVERS: &str = "SESSION_DRIVER BROADCAST_CONNECTION BROADCAST_DRIVER";
+/// The variables with which Symfony and Bedrock name their database.
+const OTHER_DATABASE_VARIABLES: [&str; 2] = ["DATABASE_URL", "DB_NAME"];
 /// Nothing is decrypted, so a secret is replaced by this text and a hash of its ciphertext.
 const SECRET_PLACEHOLDER: &str = "<secret>";
 const LOCALHOST: &str = "localhost";
@@ -96,7 +98,7 @@ pub(super) fn needed_variables(names: &str, variables: &Variables) -> Variables 
         .collect()
 }
 
-/// Returns the locations that an environment uses. There are none if it belongs to another framework than Laravel.
+/// Returns the locations that an environment uses. Of another framework than Laravel, only the database is known.
 pub(super) fn data_locations(environment: &Name, variables: &Variables) -> Vec<DataLocation> {
     let Some(settings) = LaravelSettings::of(environment, variables) else {
         return Vec::new();
@@ -124,10 +126,10 @@ pub(super) fn data_locations(environment: &Name, variables: &Variables) -> Vec<D
 struct LaravelSettings(BTreeMap<String, String>);
 
 impl LaravelSettings {
-    /// Returns `None` if the application is no Laravel one, or if its references cannot be resolved.
+    /// Returns `None` if the variables are of no known framework, or if their references cannot be resolved.
     fn of(environment: &Name, variables: &Variables) -> Option<LaravelSettings> {
-        let is_laravel = TYPICAL_VARIABLES.iter().any(|name| variables.contains_key(*name));
-        if !is_laravel {
+        let mut known = TYPICAL_VARIABLES.iter().chain(&OTHER_DATABASE_VARIABLES);
+        if !known.any(|name| variables.contains_key(*name)) {
             return None;
         }
 
@@ -190,7 +192,7 @@ impl LaravelSettings {
     fn database(&self) -> Option<DataLocation> {
         let url = self.get("DB_URL").or(self.get("DATABASE_URL"));
         let host = self.get("DB_SOCKET").or(self.get("DB_HOST"));
-        let name = self.get("DB_DATABASE");
+        let name = self.get("DB_DATABASE").or(self.get("DB_NAME"));
         let scheme = url.and_then(|url| url.split(':').next());
         let driver = scheme.or(self.get("DB_CONNECTION"));
         // Without any setting, Laravel uses a file in the application's directory.

@@ -96,6 +96,8 @@ pub struct NewLink {
     #[arg(long)]
     pub no_children: bool,
     /// Do not ask before the link takes keys from a web server's user, because it names only other users
+    ///
+    /// It also lets the site share a database or Redis with another environment of its application.
     #[arg(long, short)]
     pub yes: bool,
     /// Link without any check and without a store, as in a Dockerfile
@@ -126,7 +128,7 @@ pub struct Explain {
 pub struct Status {
     /// The environment, such as shop/prod
     pub environment: Name,
-    /// Wait until all hosts are current, so that you can drop an old password
+    /// Wait until nothing that is known has old values, so that you can drop an old password
     #[arg(long)]
     pub wait: bool,
     /// Timeout for --wait, such as 30 (seconds) or 10m
@@ -135,4 +137,20 @@ pub struct Status {
     /// Do not count a host that has been silent for this long, from 10s to 1h. Its sites may still use old values
     #[arg(long, value_parser = lost_after, value_name = "DURATION")]
     pub lost_after: Option<u64>,
+}
+
+#[derive(Debug, Args)]
+#[command(group(clap::ArgGroup::new("subject").required(true)))]
+pub struct Forget {
+    /// The environment, such as shop/prod
+    pub environment: Name,
+    /// Forget the last `env export --outage-copy`, because nothing starts from it any more
+    #[arg(long, group = "subject")]
+    pub outage_copy: bool,
+    /// Forget a host or container that has stopped. It counts again once it reports
+    #[arg(long, group = "subject", value_name = "NAME")]
+    pub host: Option<String>,
+    /// Forget the queue workers that are now missing on this host. A worker that leaves later counts again
+    #[arg(long, group = "subject", value_name = "HOST")]
+    pub workers_on: Option<String>,
 }

@@ -25,7 +25,7 @@ pub struct Setup {
     /// Show the plan, and change nothing. This runs no code of the application
     #[arg(long)]
     pub dry_run: bool,
-    /// Follow the plan without asking
+    /// Follow the plan without asking, even if the site shares a database or Redis with another environment
     #[arg(long, short)]
     pub yes: bool,
     /// Do not run the application's code to compare its configuration
@@ -106,6 +106,9 @@ pub struct Clean {
     /// Show what would be removed, and change nothing
     #[arg(long)]
     pub dry_run: bool,
+    /// Remove the lines although a Compose file, a job, a tool or the next deployment seems to need them
+    #[arg(long)]
+    pub force: bool,
     /// Remove the lines without asking
     #[arg(long, short)]
     pub yes: bool,

@@ -20,7 +20,7 @@ use crate::{clients, question};
 pub async fn run(connection: &Connection, arguments: &Clean, output: &mut Output) -> Result<(), Failure> {
     let site = LinkedSite::find(&arguments.directory)?;
     let client = clients::connect(connection)?;
-    let cleaning = CleanPlan::plan(&site, &client, seconds(connection.timeout)).await?;
+    let cleaning = CleanPlan::plan(&site, &client, seconds(connection.timeout), arguments.force).await?;
 
     print_plan(&cleaning, output)?;
     warnings(&cleaning.find_leftover_secrets());
@@ -41,8 +41,7 @@ pub async fn run(connection: &Connection, arguments: &Clean, output: &mut Output
         return output.print("Nothing is left to remove.".into(), json!({"cleaned": true}));
     }
 
-    refuse_if_files_are_needed(connection, &client, &site, &cleaning, output).await?;
-    warnings(cleaning.find_unlisted_tools().as_slice());
+    refuse_if_files_are_needed(connection, &client, &site, &cleaning, arguments.force, output).await?;
     // Warn of other unix users who can read the site's secrets.
     if let Some(server) = HostServer::discover(client.options()).await {
         for exposure in server.find_exposures_of(&site.environment, site.all.lines()) {
@@ -69,6 +68,7 @@ async fn refuse_if_files_are_needed(
     client: &Client,
     site: &LinkedSite,
     cleaning: &CleanPlan<'_>,
+    is_forced: bool,
     output: &mut Output,
 ) -> Result<(), Failure> {
     let dependants = cleaning.find_dependent_programs(client.options(), seconds(connection.timeout));
@@ -78,13 +78,22 @@ async fn refuse_if_files_are_needed(
     if let Some(problem) = recoverable::find_problem(client, &site.environment).await? {
         obstacles.push(problem.message(&site.environment).to_string());
     }
+    let hint = if obstacles.is_empty() {
+        "correct that, and repeat this command. If none of it is in use here, add --force"
+    } else {
+        "correct that, and repeat this command"
+    };
+    if is_forced {
+        warnings(&dependants.suspects);
+    } else {
+        obstacles.extend(dependants.suspects.iter().map(ToString::to_string));
+    }
     if obstacles.is_empty() {
         return Ok(());
     }
 
     obstacles.iter().for_each(|obstacle| output.warn(obstacle));
     Err(Failure::invalid(
-        cause!("nothing was removed, because the files are still needed")
-            .hint("correct that, and repeat this command"),
+        cause!("nothing was removed, because the files are still needed").hint(hint),
     ))
 }

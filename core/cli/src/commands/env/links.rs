@@ -3,11 +3,12 @@
 //! `cfgstore_site::link` checks and writes the links, and `print::env::links` prints the results. This file adds what
 //! needs the command's connection.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use cfgstore_client::environment::Name;
-use cfgstore_client::{ErrorKind, Options};
+use cfgstore_client::{Client, ErrorKind, Options};
 use cfgstore_join::{HOST_USER_PREFIX, pb};
+use cfgstore_links::Links;
 use cfgstore_links::deployment::is_pattern;
 use cfgstore_links::file::read_links_or_empty;
 use cfgstore_local::environment::ResolvedEnvironment;
@@ -27,6 +28,7 @@ use crate::print::env::links::{
     LinkRow, print_admission, print_linked, print_links, print_restored_files, print_unlinked, report_refusal,
 };
 use crate::print::warnings;
+use crate::steps::siblings;
 use crate::time::seconds;
 use crate::{clients, question};
 
@@ -87,6 +89,7 @@ async fn run_link(connection: &Connection, arguments: NewLink, output: &mut Outp
     };
 
     if !options.force {
+        check_shared_data(connection, &options, &Links::new(existing_links), arguments.yes).await?;
         let losses = link::find_lost_keys(&options, &clients::store_access(connection)).await?;
         if !losses.is_empty() {
             warnings(&losses);
@@ -111,6 +114,31 @@ async fn run_link(connection: &Connection, arguments: NewLink, output: &mut Outp
         output.warn(&advice.to_string());
     }
     Ok(())
+}
+
+/// Fails if a newly linked site would share a database or Redis with another environment, unless the user `is_agreed`.
+async fn check_shared_data(
+    connection: &Connection,
+    options: &LinkOptions,
+    existing: &Links,
+    is_agreed: bool,
+) -> Result<(), Failure> {
+    let environment = &options.environment;
+    let is_linked = |directory: &PathBuf| {
+        let place = existing.find_covering(&directory.join("index.php"));
+        place.is_some_and(|place| place.link.environment() == environment.as_str())
+    };
+    if options.directories.iter().all(is_linked) {
+        return Ok(());
+    }
+    let Some(host) = clients::store_access(connection).options else {
+        return Ok(());
+    };
+
+    let client = Client::new(host.clone())?;
+    let shared_data = siblings::shared_data_of_site(&client, Some(&host), environment, None).await;
+    warnings(&shared_data);
+    Ok(siblings::refuse_shared_data(&shared_data, is_agreed)?)
 }
 
 /// Checks and writes the links. With --force, the variables are not read.

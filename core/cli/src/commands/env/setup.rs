@@ -33,9 +33,13 @@ use crate::{clients, question};
 
 pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output) -> Result<(), Failure> {
     let planned = plan(connection, arguments, output).await?;
+    let shared_data = find_shared_data(&planned).await;
+    warnings(&shared_data);
     if arguments.dry_run {
         return report_dry_run(&planned, output);
     }
+    // A site that has its link already shares nothing new.
+    siblings::refuse_shared_data(&shared_data, arguments.yes || planned.plan.is_repeated())?;
     question::require_confirmation_unless(arguments.yes, "Move the application?")?;
 
     import(&planned, output).await?;
@@ -103,6 +107,18 @@ async fn plan(
     })
 }
 
+/// Returns the warnings about a database or Redis that the site shares with another environment of its application.
+async fn find_shared_data(planned: &PlannedMove) -> Vec<String> {
+    let PlannedMove {
+        client, plan, store, ..
+    } = planned;
+    let mut imported = None;
+    if planned.import.is_some() {
+        imported = Some(plan.imported_values(&planned.preview).values);
+    }
+    siblings::shared_data_of_site(client, store.options.as_ref(), &plan.link.environment, imported).await
+}
+
 /// Stores the files' variables, unless the environment has its own already.
 async fn import(planned: &PlannedMove, output: &mut Output) -> Result<(), Failure> {
     let PlannedMove { client, plan, .. } = planned;
@@ -150,7 +166,6 @@ async fn link(
 
     let has_secrets = planned.preview.iter().any(|variable| variable.secret);
     Ok(MoveOutcome {
-        sibling_warnings: siblings::shared_data_warnings(client, &plan.link.environment).await,
         next_steps: plan.next_steps(client.options(), &site.links.all, has_secrets),
         site,
     })

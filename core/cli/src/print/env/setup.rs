@@ -177,8 +177,6 @@ pub fn print_dry_run_findings(findings: Option<&DryRunFindings>, output: &mut Ou
 /// The result of a finished move.
 pub struct MoveOutcome {
     pub site: MovedSite,
-    /// The warnings about the application's other environments.
-    pub sibling_warnings: Vec<String>,
     pub next_steps: Vec<NextStep>,
 }
 
@@ -191,7 +189,6 @@ pub fn print_move_outcome(
     let all_warnings = [
         to_strings(&outcome.site.links.warnings),
         to_strings(&outcome.site.warnings),
-        outcome.sibling_warnings.clone(),
     ]
     .concat();
     warnings(&all_warnings);

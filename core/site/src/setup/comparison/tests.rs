@@ -67,6 +67,7 @@ impl Site {
             allows_changes: self.allows_changes,
             file_values: assignments(self.file).into_iter().map(variable).collect(),
             nginx_params: &Vec::from_iter(assignments(self.nginx).into_iter().map(parameter)),
+            server_variables: Vec::new(),
             stored: &environment(self.stored, self.secrets),
         };
         facts.judge(ComparedSettings {
