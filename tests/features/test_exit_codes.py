@@ -19,6 +19,7 @@ COMMANDS = {
     "env unset": {"shop/no A": 1},
     "env override": {"shop/no A=1": 1},
     "env status": {"shop/no": 1},
+    "env forget": {"shop/no --outage-copy": 1, "shop/prod --outage-copy": 1, "shop/prod --host no": 1},
     "env explain": {"no": 2},
     "env link": {"shop/no .": 1},
     "env admit": {"no-such-user": 2},

@@ -1,6 +1,7 @@
 //! Decides which of a host's processes lack the stored values of an environment, such as a worker with an old password.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use cfgstore_common::join_abbreviated;
 use cfgstore_links::{PhpCommand, Role, frameworks};
@@ -41,6 +42,26 @@ pub fn may_hold(laggard: &Laggard, variable: &str) -> bool {
     is_partial || names.split(", ").any(|name| name == variable)
 }
 
+/// Returns the laggard for the variables that an application has edited in a dotenv file.
+pub fn edited_laggard(file: &Path, names: &[String]) -> Laggard {
+    let name = format!(
+        "{} in {}",
+        join_abbreviated(names.iter().cloned()),
+        file.display()
+    );
+    Laggard {
+        name: name.chars().take(MAX_HELD_NAMES_CHARS).collect(),
+        ..new_laggard(Cause::Edited, "")
+    }
+}
+
+/// Returns whether a laggard is an [`edited_laggard`] that names a variable, or may have left it out.
+pub fn is_edit_of(laggard: &Laggard, variable: &str) -> bool {
+    let names = laggard.name.split(" in ").next().unwrap_or_default();
+    laggard.cause() == Cause::Edited
+        && (names.contains(" and ") || names.split(", ").any(|name| name == variable))
+}
+
 /// Returns whether a host reports that it holds on to variables since a restore.
 pub fn is_holding(usage: &EnvironmentUsage) -> bool {
     (usage.laggards.iter()).any(|laggard| laggard.cause() == Cause::Displaced)
@@ -48,8 +69,14 @@ pub fn is_holding(usage: &EnvironmentUsage) -> bool {
 
 /// Returns whether a laggard ends or restarts without anybody's help.
 pub fn resolves_automatically(laggard: &Laggard) -> bool {
-    laggard.cause() == Cause::Starting
-        || (laggard.cause() == Cause::OldValues && Role::from_number(laggard.role).picks_up_changes())
+    let role = Role::from_number(laggard.role);
+    match laggard.cause() {
+        Cause::Starting | Cause::Arriving | Cause::Unsaved => true,
+        // A launcher lags only if its children do not read the variables themselves.
+        Cause::OldValues => role.picks_up_changes() && role != Role::Launcher,
+        Cause::Other => laggard.has_transient,
+        _ => false,
+    }
 }
 
 /// The properties by which processes are grouped. The groups are sorted by these fields, in this order.

@@ -3,7 +3,7 @@
 //! A note outlasts its process, and may outlast its cause too. So each function checks that the note still holds: that
 //! its link exists, that its file is unchanged, or that no other worker has taken over.
 //!
-//! A finding is a [`Laggard`] if it may keep old values in use, and a [`Remark`] if it only informs or warns.
+//! A finding is a [`Laggard`] if it may keep old values in use, and otherwise a [`Remark`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use cfgstore_client::environment::Name;
 use cfgstore_links::Link;
 
 use crate::notes::{Event, Note, Notes, Stage, WORKER_START_TIMEOUT};
-use crate::{Cause, EnvironmentTag, Laggard, Processes, Remark, RemarkKind, new_laggard};
+use crate::{Cause, EnvironmentTag, Laggard, Processes, Remark, RemarkKind, edited_laggard, new_laggard};
 
 /// How long a missing worker is reported. The same limit applies to a note about a file that the server cannot see.
 const MAX_NOTE_AGE: Duration = Duration::from_secs(24 * 3_600);
@@ -83,24 +83,38 @@ pub fn missing_workers(notes: &[&Note], processes: &Processes, tag: EnvironmentT
         };
         let group = by_name.entry((&worker.name, has_failed)).or_insert(new_group);
         group.count += 1;
+        group.age_secs = group.age_secs.min(note.age().as_secs() as u32);
     }
     by_name.into_values().collect()
 }
 
-/// Returns the edits of dotenv files that have no effect, because the link outranks them or they have broken the
-/// file. Each is listed until its file changes again.
-pub fn ignored_edits(notes: &[&Note]) -> Vec<Remark> {
+/// Returns the edits of dotenv files for which nobody has chosen yet between the file and the store.
+pub fn undecided_edits(notes: &[&Note]) -> Vec<Laggard> {
     let mut found = Vec::new();
     for note in notes {
-        let (kind, file, names) = match &note.event {
-            Event::Edited { file, names, .. } if !names.is_empty() => {
-                (RemarkKind::IgnoredEdit, file, names.join(", "))
-            }
-            Event::Broken { file, .. } => (RemarkKind::BrokenFile, file, String::new()),
-            _ => continue,
-        };
-        if still_holds(note) {
-            found.push(new_remark(kind, &file.to_string_lossy(), &names, note.age()));
+        if let Event::Edited { file, names, .. } = &note.event
+            && !names.is_empty()
+            && note.is_file_unchanged() != Some(false)
+        {
+            found.push(edited_laggard(file, names));
+        }
+    }
+    found
+}
+
+/// Returns the dotenv files with which the application does not start. Each is listed until it changes again.
+pub fn broken_files(notes: &[&Note]) -> Vec<Remark> {
+    let mut found = Vec::new();
+    for note in notes {
+        if let Event::Broken { file, .. } = &note.event
+            && still_holds(note)
+        {
+            found.push(new_remark(
+                RemarkKind::BrokenFile,
+                &file.to_string_lossy(),
+                "",
+                note.age(),
+            ));
         }
     }
     found

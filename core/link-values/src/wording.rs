@@ -1,8 +1,8 @@
 //! The sentences of `cfgctl env status` about one host, each with the user's next step.
 //!
 //! A *laggard* is whatever lacks the stored values of an environment, such as a worker that has not restarted. It makes
-//! its host outdated or unknown. A *remark* only informs or warns. Hosts report both as plain data, which is worded
-//! here.
+//! its host outdated or unknown. A *remark* is any other observation, such as a missing worker, and most kinds make
+//! the host outdated too. Hosts report both as plain data, which is worded here.
 //!
 //! The four constants below are the states of a host.
 
@@ -14,8 +14,9 @@ use cfgstore_links::frameworks::codeigniter;
 use cfgstore_os::service_links;
 use cfgstore_proto::cfgstore::v1::UsageFinding;
 
+use crate::container_variables::conflict_advice;
 use crate::notes::WORKER_RESTART_TIMEOUT;
-use crate::{Cause, Laggard, Remark, RemarkKind};
+use crate::{Cause, Laggard, Remark, RemarkKind, resolves_automatically};
 
 /// Everything that can be seen has the stored values.
 pub const CURRENT: &str = "current";
@@ -26,15 +27,14 @@ pub const UNKNOWN: &str = "unknown";
 /// The host has been silent for so long that the caller no longer waits for it.
 pub const LOST: &str = "lost";
 
-/// The cause of a warning about lines of a dotenv file that have no effect.
+/// The cause of a finding about the variables that an application has edited.
+pub const EDITED: &str = "edited";
+/// The cause of a finding or warning about lines of a dotenv file that have no effect.
 pub const IGNORED_EDIT: &str = "ignored_edit";
 /// The cause of a finding about the variables that a host holds on to after a restore.
 pub const DISPLACED: &str = "displaced";
 /// The advice for a configuration cache of Laravel that its link does not know.
 pub const OWN_CACHE_ADVICE: &str = "repeat `sudo cfgctl env setup` for the site, which records that cache, and run `php artisan config:cache` after each change";
-
-const OWN_VARIABLES_ADVICE: &str =
-    "remove its env_file, envFrom or those variables, and create the container again";
 
 /// Returns the state that a cause gives to its host.
 pub fn state_of(cause: Cause) -> &'static str {
@@ -48,6 +48,7 @@ pub fn state_of(cause: Cause) -> &'static str {
         | Cause::OldCache
         | Cause::OldSettings
         | Cause::Displaced
+        | Cause::Edited
         | Cause::Release => OUTDATED,
         Cause::Other
         | Cause::Unrecorded
@@ -79,10 +80,19 @@ pub fn unknown_finding(cause: &str, message: String, next_step: &str) -> UsageFi
         message,
         next_step: next_step.into(),
         processes: 0,
+        is_transient: false,
     }
 }
 
-/// Returns a finding that has no effect on the state of its host.
+/// Returns a finding with the state [`OUTDATED`], which lasts until somebody acts.
+pub fn outdated_finding(cause: &str, message: String, next_step: &str) -> UsageFinding {
+    UsageFinding {
+        state: OUTDATED.into(),
+        ..unknown_finding(cause, message, next_step)
+    }
+}
+
+/// Returns a finding that has no effect on the state of its host. It is never for a value that is known to be wrong.
 pub fn warning_finding(cause: &str, message: String, next_step: &str) -> UsageFinding {
     UsageFinding {
         state: String::new(),
@@ -97,13 +107,13 @@ fn sanitize(text: &str) -> String {
     text.replace(is_unsafe, "?")
 }
 
-/// Returns the advice for edited lines of a dotenv file that have no effect, because the stored values outrank them.
+/// Returns the advice for edited lines of a dotenv file that differ from the stored values.
 pub fn edit_advice(environment: &str, file: &str) -> String {
     // The advice is a command to paste, so a file name that a shell would interpret is replaced with a placeholder.
     let is_plain_word = sanitize(file) == file && !file.contains([' ', '*']);
     let file = if is_plain_word { file } else { "FILE" };
     format!(
-        "store the new value with `cfgctl env set {environment} NAME=VALUE`, or all of the file with `cfgctl env import {environment} {file} --overwrite`. Or leave a variable to the file with `cfgctl env unset {environment} NAME`"
+        "store the right value with `cfgctl env set {environment} NAME=VALUE`, or all of the file with `cfgctl env import {environment} {file} --overwrite`. Or leave a variable to the file with `cfgctl env unset {environment} NAME`"
     )
 }
 
@@ -155,7 +165,7 @@ pub fn describe_remark(environment: &Name, remark: &Remark) -> Option<UsageFindi
             format!(
                 "a command or a setting of PHP in the container would get its own {name} instead of the stored value"
             ),
-            OWN_VARIABLES_ADVICE,
+            &conflict_advice("NAME"),
         ),
         RemarkKind::Displaced => (
             format!(
@@ -175,10 +185,26 @@ pub fn describe_remark(environment: &Name, remark: &Remark) -> Option<UsageFindi
             &edit_advice(environment.as_str(), &name),
         ),
     };
+    let cause = remark.kind().as_str_name().to_lowercase();
+    let finding = match remark.kind() {
+        // A host that remarks on displaced values serves the stored ones, and only keeps the others on its disk.
+        RemarkKind::Served | RemarkKind::Unserved | RemarkKind::Displaced => {
+            warning_finding(&cause, message, next_step)
+        }
+        _ => outdated_finding(&cause, message, next_step),
+    };
     Some(UsageFinding {
         processes: remark.count,
-        ..warning_finding(&remark.kind().as_str_name().to_lowercase(), message, next_step)
+        is_transient: is_successor_due(remark),
+        ..finding
     })
+}
+
+/// Returns whether a remark is about a worker that has left so recently that its successor may still come.
+fn is_successor_due(remark: &Remark) -> bool {
+    remark.kind() == RemarkKind::WorkerLeft
+        && !remark.has_failed
+        && u64::from(remark.age_secs) < WORKER_RESTART_TIMEOUT.as_secs()
 }
 
 /// Returns the message and the next step for a worker in whose place none works.
@@ -195,20 +221,20 @@ fn describe_missing_worker(remark: &Remark, name: &str, ago: &str) -> (String, &
     }
 
     let stopped = format!("{name}{more} stopped for a change {ago}");
-    if u64::from(remark.age_secs) < WORKER_RESTART_TIMEOUT.as_secs() {
+    if is_successor_due(remark) {
         (
             format!("{stopped}, and its successor has not started yet"),
-            "ask again in ten seconds, to see whether its supervisor has restarted it",
+            "ask again in ten seconds, to see whether it has restarted",
         )
     } else {
         (
             format!("{stopped}, and no successor is running"),
-            "start it, and let its supervisor do so after any exit: autorestart=true, or Restart=always",
+            "read its log, and start it",
         )
     }
 }
 
-/// Returns the warning about a container that has ended with its worker, and has been silent since.
+/// Returns the finding about a container that has ended with its worker, and has been silent since.
 pub fn describe_ended_container(has_failed: bool, silence: Duration) -> UsageFinding {
     let secs = silence.as_secs();
     let (event, next_step) = if has_failed {
@@ -219,14 +245,15 @@ pub fn describe_ended_container(has_failed: bool, silence: Duration) -> UsageFin
     } else {
         (
             "stopped for a change",
-            "start the container again, with CFGSTORE_RESTART_WORKERS=1",
+            "read its log, and start the container again",
         )
     };
 
     let message = format!("its worker {event} {secs}s ago, and no successor is running there");
     UsageFinding {
         processes: 1,
-        ..warning_finding(
+        is_transient: !has_failed && silence < WORKER_RESTART_TIMEOUT,
+        ..outdated_finding(
             &RemarkKind::WorkerLeft.as_str_name().to_lowercase(),
             message,
             next_step,
@@ -243,6 +270,7 @@ pub fn describe_laggard(environment: &Name, laggard: &Laggard) -> UsageFinding {
         message: laggard_message(laggard),
         next_step: laggard_next_step(environment, laggard),
         processes: laggard.count,
+        is_transient: resolves_automatically(laggard),
     }
 }
 
@@ -276,9 +304,8 @@ fn laggard_message(laggard: &Laggard) -> String {
     match laggard.cause() {
         Cause::OldValues => format!("{who} has old values"),
         Cause::OwnSecret => format!("{who} was started with a variable that outranks a stored secret"),
-        Cause::OwnVariables => format!(
-            "the container's commands or PHP's settings have its own {name} instead of the stored value"
-        ),
+        Cause::OwnVariables => format!("the container has its own {name} instead of the stored value"),
+        Cause::Edited => format!("the application has edited {name}, and the store has other values"),
         Cause::OldSettings => format!("PHP's ini files or pools have {name} from the container's start"),
         Cause::Displaced => {
             let revision = match laggard.revision {
@@ -341,7 +368,11 @@ fn laggard_next_step(environment: &Name, laggard: &Laggard) -> String {
             "Kubernetes sets variables for each Service, so {}. If the manifest sets one of them too, remove it there",
             service_links::ADVICE
         ),
-        Cause::OwnVariables => OWN_VARIABLES_ADVICE,
+        Cause::OwnVariables => &conflict_advice("NAME"),
+        Cause::Edited => {
+            let (_, file) = laggard.name.split_once(" in ").unwrap_or(("", "FILE"));
+            &edit_advice(environment.as_str(), file)
+        }
         Cause::OldSettings => "restart the container",
         Cause::Displaced if laggard.name.is_empty() => &format!(
             "run `sudo cfgctl env grant {environment} --host NAME`, or `sudo cfgctl env unlock` if the master key is missing. Then, {}",
@@ -355,7 +386,7 @@ fn laggard_next_step(environment: &Name, laggard: &Laggard) -> String {
             "upgrade the extension, and restart that PHP; the pool cli stands for commands and workers"
         }
         Cause::Override => &format!(
-            "once the store has the right values, run `sudo cfgctl env override {environment} --remove --when-current` there"
+            "once the store has the right values, run `sudo cfgctl env override {environment} --remove` there"
         ),
         Cause::Unsaved => {
             "if this lasts, free space in its data directory, or read the log of cfgstored there"

@@ -43,6 +43,8 @@ pub enum Role {
     EnvRun,
     /// A queue worker that would stop by itself if its PHP had pcntl.
     WithoutPcntl,
+    /// The program of `cfgctl env run --watch`.
+    WatchedRun,
 }
 
 use Role::{
@@ -50,7 +52,7 @@ use Role::{
     ManualRestartQueue, Octane, OctaneSwoole, Request, RoadRunner, WithoutPcntl, Worker,
 };
 
-const ALL_ROLES: [Role; 15] = [
+const ALL_ROLES: [Role; 16] = [
     Role::Command,
     Fork,
     Request,
@@ -66,6 +68,7 @@ const ALL_ROLES: [Role; 15] = [
     FrankenPhp,
     EnvRun,
     WithoutPcntl,
+    Role::WatchedRun,
 ];
 
 impl Role {
@@ -136,6 +139,6 @@ impl Role {
 
     /// Returns whether nobody needs to restart such a process after a change.
     pub fn picks_up_changes(self) -> bool {
-        matches!(self, Request | Launcher | Worker | Horizon)
+        matches!(self, Request | Launcher | Worker | Horizon | Role::WatchedRun)
     }
 }

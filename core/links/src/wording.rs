@@ -299,7 +299,7 @@ impl Role {
             Role::Octane | Role::OctaneSwoole => "Octane",
             Role::RoadRunner => "a worker of RoadRunner",
             Role::FrankenPhp => "a worker of FrankenPHP",
-            Role::EnvRun => "a program of `cfgctl env run`",
+            Role::EnvRun | Role::WatchedRun => "a program of `cfgctl env run`",
         }
     }
 
@@ -307,6 +307,7 @@ impl Role {
     pub fn next_step(self) -> &'static str {
         match self {
             Role::Command | Role::EnvRun => "restart it, or wait until it ends",
+            Role::WatchedRun => "wait; --watch restarts it",
             Role::Launcher => "stop it, and start it again",
             Role::Fork => {
                 "restart its whole server; a reload that forks new workers, as Swoole's does, keeps the old values"

@@ -153,6 +153,7 @@ pub static RPCS: &[Rpc] = &[
     rpc("/cfgstore.v1.Hosts/List", Root).retryable().on_learners(),
     rpc("/cfgstore.v1.Hosts/Check", Keys).retryable().on_learners(),
     rpc("/cfgstore.v1.Hosts/Environment", Keys).retryable(),
+    rpc("/cfgstore.v1.Hosts/Forget", Keys),
     rpc("/cfgstore.v1.Invitations/Create", Root),
     rpc("/cfgstore.v1.Invitations/List", Root).retryable(),
     rpc("/cfgstore.v1.Invitations/Revoke", Root),

@@ -107,7 +107,7 @@ def test_a_password_in_the_code_is_reported_until_it_is_gone(laravel, value):
     laravel.write({"config/database.php": NO_DATABASES})
     result = result_of(laravel)
     assert result["change"] == "hidden" and "DB_PASSWORD does not arrive" in result["change_checked"]
-    assert "DB_PASSWORD" in until_warned(laravel.host, "hidden_change")
+    assert "DB_PASSWORD" in until_found(laravel.host, "hidden_change")
 
     laravel.write({"config/shop.php": CONFIG})
     assert result_of(laravel)["change"] == "arrives"

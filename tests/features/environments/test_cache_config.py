@@ -18,7 +18,7 @@ from features.environments.cached_site import (
 from features.environments.frameworks import FETCH
 from features.environments.keys import switch_off
 from features.environments.saved import change
-from features.environments.status import until_warned
+from features.environments.status import until_found, until_warned
 from harness import eventually, run
 from operations.join.joining import create
 
@@ -91,7 +91,7 @@ def test_the_saved_copy_is_cached_and_an_override_replaces_that_cache(site):
     site.set("HOSTS=later")
     eventually(lambda: site.page()["hosts"] == ["later"])
     assert site.cached_page()["password"] == "emergency"
-    site.host.ctl("env", "override", ENV, "--remove")
+    site.host.ctl("env", "override", ENV, "--remove", "--force")
     assert site.page()["password"] == site.cached_page()["password"] == PASSWORD
     assert len(records()) == 1
 
@@ -408,7 +408,7 @@ def test_a_broken_dotenv_leaves_the_last_cache_in_use(site, mistake):
     run("sh", "-c", f"{mistake}; touch .env", cwd=site.root)
     assert [site.page()["from_file"] for _ in range(4)] == ["first"] * 4
     assert "keeps its configuration from before the last edit" in site.logged()
-    assert ".env" in until_warned(site.host, "broken_file")
+    assert ".env" in until_found(site.host, "broken_file")
     assert "requests fail from now on" in site.host.try_ctl("env", "set", ENV, "TITLE=Later").stderr
 
     run("sh", "-c", "echo FROM_FILE=second >.env; chmod 644 .env", cwd=site.root)

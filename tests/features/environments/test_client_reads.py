@@ -97,9 +97,9 @@ def test_an_override_replaces_a_cached_variable(world, host):
     php = Job(world, host)
     code = "import time\nwhile True: print(config['HOST']); time.sleep(0.05)"
     reader = world.spawn(*python(code, prefix=FOLDER), env=host.env())
-    for value, change in ("db1", None), ("db2", "HOST=db2"), ("db1", "--remove"):
+    for value, change in ("db1", None), ("db2", "HOST=db2"), ("db1", "--remove --force"):
         if change:
-            host.ctl("env", "override", PROD, change)
+            host.ctl("env", "override", PROD, *change.split())
         eventually(lambda value=value: php(f"$c->get('{FOLDER}HOST')") == value)
         eventually(lambda value=value: reader.log().endswith(f"{value}\n"))
 

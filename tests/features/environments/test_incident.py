@@ -78,7 +78,8 @@ def test_the_page_for_an_incident(world, users, pair):
     assert "db1" in listing and PASSWORD not in listing
 
     assert follow("Change a variable while the store is down")[0].returncode == 0
-    assert page() == "mysql://db2" and worker.wait(harness.PATIENCE_SECS) == 0
+    assert page() == "mysql://db2"
+    eventually(lambda: "mysql://db2" in worker.log())
     harness.Cluster([member, web]).start()
     member.ctl("env", "set", PROD, "DB_URL=pgsql://${DB_HOST}")
     eventually(lambda: page() == "pgsql://db2")
@@ -103,16 +104,18 @@ def test_an_override_is_private_and_refuses_mistakes(users, store):
     assert listed["overrides"] == {"DB_HOST": "db2", "DB_PASSWORD": None}
     for cause, *arguments in [
         ("did you mean DB_HOST", "DB_HOTS=a"), ("--literal", "DB_PASSWORD="), ("MISSING", "NAME=${MISSING}"),
-        ("DB_URL", "DB_HOST=${DB_URL}"), ("nothing was removed", "DB_HOST", "NAME", "--remove"),
+        ("DB_URL", "DB_HOST=${DB_URL}"), ("nothing was removed", "DB_HOST", "NAME", "--remove", "--force"),
     ]:
         assert cause in refusal(store, "env", "override", PROD, *arguments)
-    assert users.ctl(store, SHOP, "env", "override", PROD, "--remove").returncode == 5 and file.read_text() == before
+    assert users.ctl(store, SHOP, "env", "override", PROD, "--remove", "--force").returncode == 5
+    assert file.read_text() == before
     store.ctl("env", "rotate", PROD)
-    assert "another value for DB_HOST" in store.try_ctl("env", "override", PROD, "DB_HOST", "--remove").stderr
+    assert "another value for DB_HOST" in refusal(store, "env", "override", PROD, "DB_HOST", "--remove")
+    store.ctl("env", "override", PROD, "DB_HOST", "--remove", "--force")
     assert (php(users, store).stdout, users.password(store, SHOP)) == ("mysql://db1", "emergency")
     file.write_text("")
-    assert "--remove" in php(users, store).stdout
-    store.ctl("env", "override", PROD, "--remove")
+    assert "--remove --force" in php(users, store).stdout
+    store.ctl("env", "override", PROD, "--remove", "--force")
     assert users.password(store, SHOP) == PASSWORD
 
 
@@ -373,13 +376,16 @@ def test_an_override_stays_until_its_host_has_the_stored_values(users, pair):
     member.ctl("env", "set", PROD, "DB_HOST=db2")
     member.pause()
     removal = "env", "override", PROD, "--remove"
-    kept = run(harness.BUILD / "cfgctl", "--timeout=1", *removal, "--when-current", env=web.start().env(), check=False)
+    kept = run(harness.BUILD / "cfgctl", "--timeout=1", *removal, env=web.start().env(), check=False)
     assert kept.returncode and "is not current" in kept.stderr and php(users, web).stdout == "mysql://db2"
-    assert "this host is not known to be current, and returns to the value" in web.try_ctl(*removal).stderr
+    web.ctl(*removal, "--force")
+    assert php(users, web).stdout == "mysql://db1"
+    # Without an override, there is nothing to compare.
+    web.ctl(*removal)
 
     member.resume()
     web.ctl("env", "override", PROD, "DB_HOST=db3")
-    assert "the store has another value for DB_HOST" in refusal(web, *removal, "--when-current")
+    assert "the store has another value for DB_HOST" in refusal(web, *removal)
     web.ctl("env", "override", PROD, "DB_HOST=db2")
     web.ctl(*removal, "--when-current")
     assert php(users, web).stdout == "mysql://db2" and not (web.dir / "overrides/shop+prod").exists()

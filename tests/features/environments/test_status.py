@@ -160,7 +160,7 @@ def test_an_override_a_release_and_hidden_records_are_never_current(site):
     site.host.ctl("env", "override", ENV, "HOST=db2")
     daemon = start(site, "php daemon.php")
     assert "outranks the stored HOST" in until_found(site.host, "override")
-    assert f"(process {daemon.pid})" in site.host.try_ctl("env", "override", ENV, "--remove").stderr
+    assert f"(process {daemon.pid})" in site.host.try_ctl("env", "override", ENV, "--remove", "--force").stderr
     until_found(site.host, "old_values")
     kill_group(daemon)
     with open(site.host.dir / "linked-processes") as file:

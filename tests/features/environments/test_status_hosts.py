@@ -42,6 +42,7 @@ def test_a_silent_host_is_unknown_also_after_an_election(world):
 
     frozen.stop()
     assert "stopped" in until_found(asker, "silent")
+    assert "cluster remove" in asker.try_ctl("env", "forget", PROD, "--host", frozen.name).stderr
     asker.ctl("cluster", "remove", frozen.name)
     assert states(asker) == {web.name: "current"}
 
@@ -55,6 +56,26 @@ def test_a_host_that_reports_no_processes_is_unknown(world):
         eventually(lambda: states(member) == {"web-0.example.org": "unknown"})
 
 
+def test_a_stopped_host_is_forgotten_until_it_reports_again(world):
+    (member,) = members = world.cluster(1)
+    declare(member)
+    users = Users(world)
+    web = users.store(f"--endpoints={members.endpoints}")
+    users.link(web, PROD)
+    until_current(member)
+    (name,) = states(member)
+    forget = "env", "forget", PROD, "--host", name
+    assert member.try_ctl(*forget).returncode != 0
+
+    for _ in range(2):
+        web.stop()
+        assert " ".join(forget) in until_found(member, "silent")
+        member.ctl(*forget)
+        assert states(member) == {}
+        web.start()
+        until_current(member)
+
+
 def test_only_a_writer_may_ask(world):
     users = Users(world)
     host = declare(users.store())
@@ -62,6 +83,7 @@ def test_only_a_writer_may_ask(world):
     assert '"hosts":[{' in users.ctl(host, SHOP, "env", "status", PROD, "--json").stdout
     denied = users.ctl(host, BLOG, "env", "status", PROD)
     assert (denied.returncode, denied.stdout) == (5, "") and "may change the environment" in denied.stderr
+    assert users.ctl(host, BLOG, "env", "forget", PROD, "--outage-copy").returncode == 5
     assert "does not exist" in host.try_ctl("env", "status", "shop/none").stderr
 
 

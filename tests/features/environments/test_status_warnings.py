@@ -1,24 +1,21 @@
-"""What `cfgctl env status` says beside its verdict: served requests, departed workers and ignored edits."""
+"""What `cfgctl env status` says about served requests, departed workers and ignored edits."""
 
 import json
+import re
 import shutil
+import signal
 import struct
 
 import harness
 import pytest
 from features.environments.frameworks import FETCH, SYMFONY
 from features.environments.keys import PROD, STAGING, declare
-from features.environments.status import WORKER, start, until_current, until_found, until_warned
+from features.environments.status import DAEMON, WORKER, start, until_current, until_found, until_warned
 from features.environments.test_links import ENV, PASSWORD, Site
 from features.environments.unix_users import BLOG, SHOP, Users
 from harness import eventually
 
-EDITS = {
-    "file_put_contents": "file_put_contents($file, $text);",
-    "fopen": "fwrite(fopen($file, 'w'), $text);",
-    "rename": "file_put_contents(\"$file.new\", $text); rename(\"$file.new\", $file);",
-    "copy": "file_put_contents(\"$file.new\", $text); copy(\"$file.new\", $file);",
-}
+WAIT_TIMEOUT = f"--wait-timeout={harness.PATIENCE_SECS}"
 MESSENGER_WITHOUT_LISTENERS = """<?php
 use Symfony\\Component\\Messenger as M;
 require 'vendor/autoload.php';
@@ -34,12 +31,6 @@ def site(world):
     return site
 
 
-def reported_warnings(site):
-    """Returns what the console and other hosts learn."""
-    hosts = site.host.call("hosts/environment", {"environment": ENV}).get("hosts", [])
-    return [warning["message"] for host in hosts for warning in host.get("warnings", [])]
-
-
 def test_it_names_the_server_that_has_answered_a_request(site):
     pool = site.pool()
     site.sh(f"php {site.page}")
@@ -52,16 +43,50 @@ def test_it_names_the_server_that_has_answered_a_request(site):
 
 def test_a_worker_is_listed_until_one_with_its_arguments_runs(site):
     lines = [f"php artisan queue:work --queue={queue}" for queue in ("mail", "video")]
+    # A worker whose shutdown fails does not come back.
+    site.write("artisan", WORKER.replace("=> exit", "=> exit(3)"))
     workers = [start(site, line) for line in lines]
     site.set("DB_PASSWORD=second")
-    assert [worker.wait(harness.PATIENCE_SECS) for worker in workers] == [0, 0]
-    eventually(lambda: "queue:work (and 1 more) stopped for a change" in until_warned(site.host, "worker_left"))
+    assert [worker.wait(harness.PATIENCE_SECS) for worker in workers] == [3, 3]
+    eventually(lambda: "queue:work (and 1 more) stopped for a change" in until_found(site.host, "worker_left"))
+    assert site.host.try_ctl("env", "status", ENV, "--wait", "--wait-timeout=1").returncode == 8
 
     start(site, lines[0])
     start(site, lines[0])
-    eventually(lambda: "queue:work stopped for a change" in until_warned(site.host, "worker_left"))
-    start(site, lines[1])
+    eventually(lambda: "queue:work stopped for a change" in until_found(site.host, "worker_left"))
+    last = start(site, lines[1])
     until_warned(site.host)
+
+    # A write names the workers that need a person, and those can be forgotten.
+    waited = site.host.try_ctl("env", "set", ENV, "DB_PASSWORD=third", "--wait", WAIT_TIMEOUT)
+    assert waited.returncode == 0 and last.wait(harness.PATIENCE_SECS) == 3, waited.stderr
+    forget = re.search(r"no successor is running.*`cfgctl (env forget .*)`", waited.stderr)[1].split()
+    site.host.ctl(*forget)
+    until_current(site.host.restart())
+    assert site.host.try_ctl(*forget).returncode == 1
+
+    start(site, "php artisan queue:work --queue=other")
+    site.set("DB_PASSWORD=fourth")
+    until_found(site.host, "worker_left")
+
+
+def test_a_write_waits_for_workers_and_only_names_what_needs_a_person(site):
+    site.write("daemon.php", DAEMON)
+    worker, daemon = start(site, "php artisan queue:work"), start(site, "php daemon.php")
+    worker.send_signal(signal.SIGSTOP)
+    write = "env", "set", ENV, "DB_PASSWORD=second", "--wait"
+    site.host.ctl(*write[:-1])
+    until_found(site.host, "old_values", "old_values")
+    waited = site.host.try_ctl(*write, "--wait-timeout=1")
+    assert waited.returncode == 8 and f"(process {worker.pid}) has old values" in waited.stderr
+    # Another key concerns no process.
+    site.host.ctl("put", f"/{ENV}/limit", "1", "--wait", WAIT_TIMEOUT)
+
+    worker.send_signal(signal.SIGCONT)
+    waited = site.host.try_ctl(*write, WAIT_TIMEOUT)
+    assert waited.returncode == 0 and "current" not in waited.stdout + waited.stderr, waited.stderr
+    assert f"(process {daemon.pid}) has old values" in waited.stderr and f"(process {worker.pid})" not in waited.stderr
+    assert site.host.try_ctl("env", "status", ENV, "--wait", "--wait-timeout=1").returncode == 8
 
 
 def test_a_worker_that_a_deployment_stops_is_not_missed(site):
@@ -69,44 +94,32 @@ def test_a_worker_that_a_deployment_stops_is_not_missed(site):
     worker.terminate()
     worker.wait(harness.PATIENCE_SECS)
     site.set("DB_PASSWORD=second")
-    until_current(site.host)
-    assert reported_warnings(site) == []
-
-
-@pytest.mark.fetches(*FETCH)
-def test_a_messenger_that_cannot_stop_by_itself_gets_its_command(site):
-    shutil.rmtree(site.dir)
-    SYMFONY.install(site.dir)
-    site.write("bin/console", MESSENGER_WITHOUT_LISTENERS)
-    start(site, "php bin/console messenger:consume")
-    site.set("DB_PASSWORD=second")
-    assert "messenger:stop-workers" in until_found(site.host, "old_values")
-
-
-@pytest.mark.parametrize("function", EDITS)
-def test_an_edit_by_the_application_is_logged_and_reported_until_it_is_taken(site, function):
-    file, log = site.write(".env", "HOST=db1\n"), site.world.dir / "php.log"
-    page = site.write("public/settings.php", f"<?php [$file, $text] = ['{file}', $_GET['text']]; {EDITS[function]}")
-    pool = site.pool("log_errors=1", f"error_log={log}")
-    pool.respond(page, "text=HOST=db1%0AUNSTORED=1")
-    assert not log.exists()
-
-    pool.respond(page, "text=HOST=db2%0ADB_PASSWORD=typed-secret%0AUNSTORED=2")
-    logged = eventually(lambda: log.exists() and log.read_text())
-    assert f"has no effect, because {ENV} outranks it: DB_PASSWORD, HOST" in logged and "typed-secret" not in logged
-    (warning,) = eventually(lambda: reported_warnings(site))
-    assert "DB_PASSWORD, HOST are ignored" in warning
-
-    site.host.ctl("env", "import", ENV, file, "--overwrite")
-    eventually(lambda: reported_warnings(site) == [])
     until_warned(site.host)
 
 
+@pytest.mark.fetches(*FETCH)
+def test_a_messenger_without_signal_listeners_restarts(site):
+    shutil.rmtree(site.dir)
+    SYMFONY.install(site.dir)
+    site.write("bin/console", MESSENGER_WITHOUT_LISTENERS)
+    worker = start(site, "php bin/console messenger:consume")
+    site.set("DB_PASSWORD=second")
+    eventually(lambda: worker.log().count("ready") == 2)
+    until_current(site.host)
+
+
 def test_an_edit_by_hand_is_reported_on_its_host_until_the_variable_is_left_to_the_file(site):
-    site.set("TITLE=Shop")
+    site.set("TITLE=Shop", "--wait", WAIT_TIMEOUT)
     site.write(".env", f"TITLE=Edited\nDB_PASSWORD={PASSWORD}\n")
-    assert "has other values: TITLE;" in until_warned(site.host, "ignored_edit")
+    assert "has other values: TITLE;" in until_found(site.host, "ignored_edit")
     site.host.ctl("env", "unset", ENV, "TITLE")
+    until_warned(site.host)
+
+    # A line that a rotation has left behind is no edit.
+    site.set("DB_PASSWORD=second")
+    (site.dir / ".env").touch()
+    assert "has other values: DB_PASSWORD;" in until_warned(site.host, "ignored_edit")
+    site.write(".env", "")
     until_warned(site.host)
 
 

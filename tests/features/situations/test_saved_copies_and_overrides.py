@@ -51,12 +51,12 @@ class SavedCopiesAndOverrides(situations.Row):
 
     @pytest.mark.long
     def test_outage(self):
-        """Linked sites keep their values. You can set and remove overrides."""
+        """Linked sites keep their values. You can set overrides, and remove them with `--force`."""
         site = self.shop(members=1, agents=1)
         site.begin_outage()
         site.host.ctl("env", "override", PROD, "DB_HOST=db3")
         self.expect_saved(site.host, "one@db3")
-        site.host.ctl("env", "override", PROD, "--remove")
+        site.host.ctl("env", "override", PROD, "--remove", "--force")
         self.expect(site.host, "one@db1")
 
     def test_full_store(self):
@@ -84,7 +84,7 @@ class SavedCopiesAndOverrides(situations.Row):
         """The clone has the original's overrides. Remove them on each of the two."""
         site = self.shop(members=1, agents=1)
         clone = site.clone(site.host)
-        site.host.ctl("env", "override", PROD, "--remove")
+        site.host.ctl("env", "override", PROD, "--remove", "--force")
         self.expect(site.host, "one@db1")
         self.expect_saved(clone, "one@db2")
 

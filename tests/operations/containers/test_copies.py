@@ -120,33 +120,40 @@ def test_the_status_names_the_secrets_that_have_changed_since_the_last_export(wo
     member, file = shop(world), world.dir / "shop.copy"
     start(world, *IDLE, env=member.settings).until("started\n")
 
-    def warnings():
+    def findings():
         status = json.loads(member.try_ctl("env", "status", "shop/prod", "--json").stdout)
-        return "".join(f"{it['cause']}: {it['message']}" for it in status["warnings"])
+        return "".join(f"{it['cause']}: {it['message']}" for it in status["findings"])
 
     member.ctl("env", "set", "shop/prod", "DB_PASSWORD=exported", "OLD_TOKEN=made-up")
-    assert not warnings()
+    assert not findings()
     member.ctl(*EXPORT, "-o", file)
     member.ctl("env", "set", "shop/prod", "TITLE=Other")
-    assert not warnings()
+    assert not findings()
 
     member.ctl("env", "set", "shop/prod", "DB_PASSWORD=rotated", "NEW_TOKEN=made-up")
     member.ctl("env", "unset", "shop/prod", "OLD_TOKEN")
     member.ctl("env", "export", "shop/prod")
     assert member.try_ctl(*EXPORT, "-o", file).returncode
     member.restart()
-    assert warnings().startswith("outdated_copy") and "DB_PASSWORD, NEW_TOKEN, OLD_TOKEN," in warnings()
-    said = member.ctl("env", "status", "shop/prod", "--wait")
-    assert "Every host has" in said and "--outage-copy" in said
+    assert findings().startswith("outdated_copy") and "DB_PASSWORD, NEW_TOKEN, OLD_TOKEN," in findings()
+    waited = member.try_ctl("env", "status", "shop/prod", "--wait", "--wait-timeout=1")
+    assert waited.returncode == 8 and "env forget shop/prod --outage-copy" in waited.stdout
+    waited = member.try_ctl("env", "set", "shop/prod", "DB_PASSWORD=again", "--wait", "--wait-timeout=100")
+    assert waited.returncode == 0 and "exported copy" in waited.stderr
 
     member.ctl(*EXPORT)
-    assert not warnings()
+    assert not findings()
     first, second = (json.loads(member.ctl(*EXPORT, "-o", file, "--force", "--json"))["revision"] for _ in range(2))
     assert first == second
 
+    member.ctl("env", "set", "shop/prod", "DB_PASSWORD=last")
+    member.ctl("env", "forget", "shop/prod", "--outage-copy")
+    assert not findings()
+    member.ctl(*EXPORT)
+
     member.ctl("env", "delete", "shop/prod", "--yes")
     member.ctl("env", "create", "shop/prod")
-    assert not warnings()
+    assert not findings()
 
 
 def test_a_later_refusal_stops_the_container(world):

@@ -1,18 +1,18 @@
 """What `env status` says about a container whose processes come and go."""
 
 import json
+import re
 from pathlib import Path
 
 import pytest
 from harness import eventually, fpm, free_port
 
 from operations.containers.containers import APP, BIN, PHP, WWW_DATA, app_file, php_fpm
-from operations.containers.test_commands import ARTISAN, RESTART, WORKER
+from operations.containers.test_commands import ARTISAN, WORKER
 from operations.containers.test_entrypoint import shop, start
 
 pytestmark = pytest.mark.root
 STATUS = "env", "status", "shop/prod"
-TASK = " ".join([*PHP, "-r", "'echo \"ran\";'"])
 
 
 @pytest.fixture
@@ -39,26 +39,12 @@ def until(member, **expected):
     eventually(check, pause=0.3)
 
 
-def test_an_own_variable_is_named_while_no_command_runs(world, member):
-    env = member.settings | {"DB_PASSWORD": "swordfish"}
-    start(world, "sh", "-c", f"{TASK}; sleep 3600", env=env, name="scheduler").until("ran")
-    port, server = php_fpm(world)
-    web = start(world, "sh", "-c", f'{TASK}; exec "$@"', "-", *server, env=env, name="web")
-    page = app_file(world, "index.php", f"<?php passthru({json.dumps(TASK)});")
-    assert eventually(lambda: fpm.receive(fpm.send(port, page))[1]) == "ran"
-    web.exec(*PHP, "-r", ";")
-
-    member.ctl("env", "set", "shop/prod", "DB_PASSWORD=rotated")
-    until(member, scheduler=("outdated", ["own_variables"], []), web=("current", [], ["own_variables"]))
-    assert member.try_ctl(*STATUS).stdout.count("own DB_PASSWORD instead") == 2
-
-
 def test_a_supervised_worker_that_keeps_failing_is_named(world, member):
     supervisor = "sh", "-c", f"while :; do setsid -w {WORKER}; sleep 0.5; done"
     start(world, *supervisor, env=member.settings, name="old").until("working with Shop")
     member.ctl("env", "set", "shop/prod", "TITLE=Bad")
     start(world, *supervisor, env=member.settings, name="new")
-    until(member, old=("unknown", ["starting"], ["worker_left"]), new=("current", [], ["worker_left"]))
+    until(member, old=("outdated", ["starting", "worker_left"], []), new=("outdated", ["worker_left"], []))
 
     member.ctl("env", "set", "shop/prod", "TITLE=Good")
     until(member, old=("current", [], []), new=("current", [], []))
@@ -80,21 +66,21 @@ def test_a_worker_that_ends_after_each_job_is_not_missed(world, member, status):
     until(member, busy=("current", [], []))
 
 
-def test_a_container_that_has_ended_with_its_worker_is_named_but_counts_as_no_host(world, member):
-    ended = start(world, *WORKER.split(), env=member.settings, name="ended").until("working with Shop")
-    failed = start(world, *WORKER.split(), env=member.settings | RESTART, name="failed").until("working with Shop")
+def test_a_container_that_has_ended_with_its_worker_is_outdated_until_it_is_forgotten(world, member):
+    ended = start(world, *WORKER.split(), env=member.settings | {"STATUS": "7"}, name="ended").until("working with Shop")
+    failed = start(world, *WORKER.split(), env=member.settings, name="failed").until("working with Shop")
     member.ctl("env", "set", "shop/prod", "TITLE=Bad")
-    assert (ended.wait(), failed.wait()) == (0, 1)
-    until(member, failed=("unknown", ["failed_worker"], []))
+    assert (ended.wait(), failed.wait()) == (7, 1)
+    left = "outdated", ["worker_left"], []
+    until(member, ended=left, failed=("unknown", ["failed_worker"], []))
 
     member.ctl("env", "set", "shop/prod", "TITLE=Good")
-    until(member)
-    warnings = json.loads(member.try_ctl(*STATUS, "--json").stdout)["warnings"]
-    named = [(warning["message"].split("-")[0], warning["cause"]) for warning in warnings]
-    assert sorted(named) == [("ended", "worker_left"), ("failed", "worker_left")]
-    eventually(lambda: "no running host links it" in member.try_ctl(*STATUS).stderr)
-    start(world, "sleep", "3600", env=member.settings)
-    assert "restart delay" in member.ctl(*STATUS, "--wait")
+    until(member, ended=left, failed=left)
+    start(world, "sleep", "3600", env=member.settings, name="ended")
+    until(member, ended=("current", [], []), failed=left)
+    said = member.try_ctl(*STATUS).stdout
+    member.ctl(*re.search(r"restart delay.*`cfgctl (env forget .*)`", said)[1].split())
+    member.ctl(*STATUS, "--wait")
 
 
 def test_a_variable_in_the_configuration_of_php_is_outdated_until_a_restart(world, member):
@@ -157,16 +143,6 @@ def test_a_variable_in_the_settings_of_apache_is_named(world, member):
     web.until("have A, B from")
 
 
-def test_a_restarted_worker_has_new_settings(world, member):
-    worker = *PHP, "-d", "user_agent=${TITLE}", "artisan", "queue:work"
-    container = start(world, *worker, env=member.settings | RESTART).until("working with Shop")
-    app_file(world, "hold", "")
-    member.ctl("env", "set", "shop/prod", "TITLE=New")
-    container.until("holding").until("have TITLE from").exec("sh", "-c", "kill $(pidof php)")
-    container.until("working with New")
-    member.ctl(*STATUS, "--wait")
-
-
 def test_no_user_can_block_or_erase_the_verdict_on_old_settings(world, member):
     program, *options = php_fpm(world)[1]
     web = start(world, program, "-d", "user_agent=${TITLE}", *options, env=member.settings, name="web")
@@ -185,7 +161,7 @@ def test_no_user_can_block_or_erase_the_verdict_on_old_settings(world, member):
     until(member, web=("current", [], []))
 
 
-def test_an_own_variable_in_a_pool_is_a_warning_until_the_stored_one_changes(world, member):
+def test_an_own_variable_in_a_pool_is_outdated_until_it_is_no_longer_stored(world, member):
     member.ctl("env", "set", "shop/prod", "CHILDREN=5")
     server = php_fpm(world, workers="${CHILDREN}", pool="php_admin_value[from] = ${TITLE}")[1]
     web = start(world, *server, env=member.settings | {"CHILDREN": "2"}, name="web")
@@ -194,9 +170,6 @@ def test_an_own_variable_in_a_pool_is_a_warning_until_the_stored_one_changes(wor
     member.ctl("env", "set", "shop/prod", "TITLE=New")
     web.until("have TITLE from")
     member.ctl("env", "set", "shop/prod", "TITLE=Shop")
-    until(member, web=("current", [], ["own_variables"]))
-
-    member.ctl("env", "set", "shop/prod", "CHILDREN=6")
     until(member, web=("outdated", ["own_variables"], []))
 
     member.ctl("env", "unset", "shop/prod", "CHILDREN")

@@ -10,7 +10,7 @@ use clap::Subcommand;
 
 pub use files::{ExportVariables, FilesCommand, ImportVariables};
 pub use keys::{Grants, SecretsCommand};
-pub use links::{Explain, LinksCommand, NewLink, Status};
+pub use links::{Explain, Forget, LinksCommand, NewLink, Status};
 pub use setup::{Clean, Setup};
 pub use variables::{Override, SetVariables, VariablesCommand, Writing};
 
@@ -46,6 +46,11 @@ pub enum EnvCommand {
     /// It needs the permission to change the environment. The exit code is 8 unless all hosts are current. With sudo, it
     /// also finds this host's PHP that lacks the extension.
     Status(Status),
+    /// Stop waiting for an exported copy, a stopped host or a worker that will not return
+    ///
+    /// `cfgctl env status` prints this command beside each finding to which it applies. It needs the permission to change
+    /// the environment. A host that has joined the cluster for good is removed with `cfgctl cluster remove` instead.
+    Forget(Forget),
     /// Change variables on this host alone, even while the store is down
     ///
     /// An override outranks the store and canaries, and survives a reboot. `cfgctl cluster status` warns until you remove

@@ -8,11 +8,15 @@ use super::{positive_seconds, whole_seconds};
 pub struct Wait {
     /// Wait until the change has reached every live host that may read it
     ///
-    /// On a timeout, the command lists the hosts that are behind, and exits with 8. It fails without writing if the
+    /// For variables, it also waits for running requests and queue workers, and names what needs a person, such as Octane.
+    /// Only `cfgctl env status --wait` says that an old password can be dropped.
+    ///
+    /// On a timeout, the command lists what is behind, and exits with 8. It fails without writing if the
     /// server is etcd, or if you lack permission to write the key or the whole prefix.
     ///
     /// With --json, a second line has `revision`, `confirmed`, `complete` (no host can be missing), `current` (a number
-    /// of hosts), and the lists `behind` and `not_awaited`, with entries as in `hosts --json` but without pools.
+    /// of hosts), the lists `behind` and `not_awaited`, with entries as in `hosts --json` but without pools, and the list
+    /// `needs_action`.
     #[arg(long, group = "now_or_later")]
     pub wait: bool,
     /// Timeout for --wait, such as 30 (seconds) or 2m

@@ -515,13 +515,19 @@ async fn publish(
     // With --wait, the command ends only once the hosts have the new values. A single key is its own common prefix.
     let mut waiter = None;
     if wait.wait {
-        let ChangeSet { keys, prefix, .. } = client.change_set(id).await?;
+        let ChangeSet {
+            keys,
+            prefix,
+            differences,
+            ..
+        } = client.change_set(id).await?;
         let range = if keys == 1 {
             Range::key(&prefix)
         } else {
             Range::prefix(&prefix)
         };
-        waiter = Waiter::prepare(client, &range, wait).await?;
+        let written = differences.iter().map(|proposed| &proposed.change.key);
+        waiter = Waiter::prepare(client, &range, written, wait).await?;
     }
 
     match client.publish(id, emergency.as_deref()).await {

@@ -5,6 +5,7 @@ mod access;
 mod clean;
 mod explain;
 mod export;
+mod forget;
 mod held;
 mod import;
 mod keys;
@@ -50,6 +51,7 @@ pub async fn run(
         EnvCommand::Setup(arguments) => setup::run(connection, &arguments, output).await,
         EnvCommand::Clean(arguments) => clean::run(connection, &arguments, output).await,
         EnvCommand::Status(arguments) => status::run(connection, &arguments, output).await,
+        EnvCommand::Forget(arguments) => forget::run(&connect(connection)?, &arguments, output).await,
         EnvCommand::Override(arguments) => overrides::run(connection, &arguments, output).await,
         EnvCommand::Explain(arguments) => explain::run(connection, &arguments, output),
         EnvCommand::Variables(command) => variables::run(&connect(connection)?, command, output).await,

@@ -255,7 +255,7 @@ async fn put(client: &Client, arguments: PutArguments, output: &mut Output) -> R
     {
         written_key = document;
     }
-    let waiter = Waiter::prepare(client, &Range::key(written_key), &wait).await?;
+    let waiter = Waiter::prepare(client, &Range::key(&written_key), [&written_key], &wait).await?;
     let revision = write.write().await?.revision;
     warn_of_input(output);
     report_written(revision, waiter, output).await?;

@@ -1,33 +1,54 @@
-//! `--wait` of `put` and `apply`.
+//! The waiter behind `--wait`, for every write and for `env status`.
+//!
+//! A write waits for all that follows it by itself: first for the [`hosts`], and then, in each [`environment`] whose
+//! variables it has written, for requests and workers. It only names what needs a person, because a deployment does
+//! that next. `env status --wait` waits for those too.
 
-use std::time::{Duration, Instant};
+mod deadline;
+pub mod environment;
+mod hosts;
 
-use cfgstore_client::fleet::{Fleet, Host};
-use cfgstore_client::{Client, Range};
-use serde_json::json;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use cfgstore_client::environment::Name;
+use cfgstore_client::fleet::Fleet;
+use cfgstore_client::{Client, ErrorKind, Range};
+use serde_json::{Value, json};
 
 use crate::arguments::Wait;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::steps::hosts::{discover_hosts, escape_cell, host_state_at, to_json};
+use crate::steps::hosts::{discover_hosts, to_json};
+pub use deadline::Deadline;
+use environment::{Demand, EnvironmentWait, Holdout, holdouts};
+use hosts::HostTally;
 
-/// Bounds of the pause between two questions to the members.
-const MIN_PAUSE: Duration = Duration::from_millis(10);
-const MAX_PAUSE: Duration = Duration::from_millis(500);
 /// A fleet that scales down can leave many hosts behind.
-const MAX_WARNED_HOSTS: usize = 10;
+const MAX_WARNINGS: usize = 10;
 
-/// Waits for the hosts that may read some keys.
-pub struct Waiter {
+/// Waits until a write has arrived.
+pub struct Waiter<'a> {
+    client: &'a Client,
     fleet: Fleet,
+    environments: BTreeSet<Name>,
     timeout: Duration,
     lost_after: Duration,
+}
+
+/// What the processes of the written environments lack when the wait ends.
+#[derive(Default)]
+struct Remainder {
+    /// Why the write is not confirmed.
+    reasons: Vec<String>,
+    /// What needs a person.
+    manual: Vec<Holdout>,
 }
 
 /// Prints the revision of a write, and waits for it.
 pub async fn report_written(
     revision: i64,
-    waiter: Option<Waiter>,
+    waiter: Option<Waiter<'_>>,
     output: &mut Output,
 ) -> Result<(), Failure> {
     // A closed output ends the command successfully, so it must not skip the wait.
@@ -38,102 +59,133 @@ pub async fn report_written(
     Ok(printed?)
 }
 
-impl Waiter {
+impl<'a> Waiter<'a> {
     /// Returns `None` without `--wait`. Call it before the write, which must not happen if waiting is impossible.
-    pub async fn prepare(client: &Client, keys: &Range, arguments: &Wait) -> Result<Option<Waiter>, Failure> {
+    ///
+    /// The `range` selects the hosts. The `keys` that may be written select the environments, and an environment's
+    /// folder stands for all its variables.
+    pub async fn prepare(
+        client: &'a Client,
+        range: &Range,
+        keys: impl IntoIterator<Item = impl AsRef<[u8]>>,
+        arguments: &Wait,
+    ) -> Result<Option<Waiter<'a>>, Failure> {
         if !arguments.wait {
             return Ok(None);
         }
-        let fleet = discover_hosts(client, keys).await;
+        let environment_of = |key: &[u8]| Some(Name::of_key(key)?.0);
+        let environments =
+            BTreeSet::from_iter(keys.into_iter().filter_map(|key| environment_of(key.as_ref())));
+        let fleet = discover_hosts(client, range).await;
         Ok(Some(Waiter {
+            client,
             fleet: fleet
                 .map_err(|failure| failure.explained("nothing is written, because --wait is not possible"))?,
+            environments,
             timeout: crate::time::seconds(arguments.wait_timeout),
             lost_after: Duration::from_secs(arguments.lost_after),
         }))
     }
 
-    /// Succeeds only if no host can be missing and each live host has reported `revision` or a later one. If
-    /// hosts are known, at least one must have done so.
+    /// Like [`Waiter::prepare`], for a write of an environment's variables.
+    pub async fn for_variables(
+        client: &'a Client,
+        environment: &Name,
+        arguments: &Wait,
+    ) -> Result<Option<Waiter<'a>>, Failure> {
+        let folder = environment.folder();
+        Waiter::prepare(client, &Range::prefix(&folder), [&folder], arguments).await
+    }
+
+    /// Succeeds once each live host has reported `revision` or a later one, and no request or worker that follows by
+    /// itself has older variables.
     pub async fn wait(&self, revision: i64, output: &mut Output) -> Result<(), Failure> {
-        let (began, mut pause) = (Instant::now(), MIN_PAUSE);
-        loop {
-            let mut survey = self.fleet.check(revision).await;
-            survey.hosts.retain(|host| !host.is_finished);
-            let behind = survey.hosts.iter().filter(|host| host.revision < revision);
-            let (gone, live): (Vec<&Host>, Vec<&Host>) =
-                behind.partition(|host| host.is_stopped || host.reported_ago > self.lost_after);
-            let awaited = survey.hosts.len() - gone.len();
-            let are_all_gone = awaited == 0 && !gone.is_empty();
-            let is_confirmed = live.is_empty() && !are_all_gone && survey.gaps.is_empty();
-            let left = self.timeout.saturating_sub(began.elapsed());
-            if !is_confirmed && !left.is_zero() {
-                tokio::time::sleep(pause.min(left)).await;
-                pause = (pause * 2).min(MAX_PAUSE);
-                continue;
-            }
-            let printed = if output.is_json() {
-                let list = |hosts: &[&Host]| Vec::from_iter(hosts.iter().map(|host| to_json(host, revision)));
-                output.json(&json!({
-                    "revision": revision,
-                    "confirmed": is_confirmed,
-                    "complete": survey.gaps.is_empty(),
-                    "current": awaited - live.len(),
-                    "behind": list(&live),
-                    "not_awaited": list(&gone),
-                }))
-            } else {
-                warn_about(&gone, revision, output);
-                Ok(())
-            };
-            let count = format!(
-                "{} of {awaited} live hosts show revision {revision}",
-                awaited - live.len()
+        let mut deadline = Deadline::after(self.timeout);
+        let hosts = HostTally::wait_for(&self.fleet, revision, self.lost_after, &mut deadline).await;
+        let mut reasons = hosts.reasons();
+        let mut remainder = Remainder::default();
+        if reasons.is_empty() {
+            remainder = self.wait_for_processes(&mut deadline, output).await;
+            reasons.append(&mut remainder.reasons);
+        }
+
+        let count = hosts.summary();
+        let mut printed = Ok(());
+        if output.is_json() {
+            let list = |hosts: &[_]| Value::from_iter(hosts.iter().map(|host| to_json(host, revision)));
+            printed = output.json(&json!({
+                "revision": revision,
+                "confirmed": reasons.is_empty(),
+                "complete": hosts.gaps.is_empty(),
+                "current": hosts.reached,
+                "behind": list(&hosts.behind),
+                "not_awaited": list(&hosts.skipped),
+                "needs_action": Value::from_iter(remainder.manual.iter().map(Holdout::to_json)),
+            }));
+        } else {
+            let skipped = hosts.skipped.iter().map(|host| hosts.describe(host));
+            warn_of_unawaited(skipped.collect(), "hosts, which `cfgctl hosts` lists", output);
+            let manual = remainder.manual.iter().map(Holdout::to_string);
+            warn_of_unawaited(
+                manual.collect(),
+                "findings, which `cfgctl env status` lists",
+                output,
             );
-            if is_confirmed {
-                if !output.is_json() {
-                    output.warn(&count);
-                }
-                return printed.map_err(Failure::from);
-            }
-            let is_any_silent = live.iter().any(|host| host.is_silent());
-            let reasons =
-                Vec::from_iter(
-                    live.iter()
-                        .map(|host| describe(host, revision))
-                        .chain(are_all_gone.then(|| "all known hosts are lost or stopped".to_owned()))
-                        .chain(survey.gaps)
-                        .chain(is_any_silent.then(|| {
-                            "--wait waits for a silent host until --lost-after has passed. If it is gone, as a killed container is, run `cfgctl cluster remove NAME`, or add --lost-after 30s".to_owned()
-                        })),
-                );
+        }
+
+        if !reasons.is_empty() {
             return Err(Failure::unconfirmed(format!(
                 "the change is stored, but not confirmed everywhere: {count}\n  {}",
                 reasons.join("\n  ")
             )));
         }
+        if !output.is_json() {
+            output.warn(&count);
+        }
+        Ok(printed?)
+    }
+
+    async fn wait_for_processes(&self, deadline: &mut Deadline, output: &mut Output) -> Remainder {
+        let mut remainder = Remainder::default();
+        for name in &self.environments {
+            let wait = EnvironmentWait {
+                client: self.client,
+                name,
+                demand: Demand::WhatFollows,
+                lost_after_secs: self.lost_after.as_secs(),
+            };
+            match wait.run(deadline, output, async |_| {}).await {
+                Ok(verdict) => {
+                    let (transient, manual): (Vec<_>, Vec<_>) = holdouts(&verdict.status)
+                        .into_iter()
+                        .partition(|holdout| holdout.finding.is_transient);
+                    remainder.manual.extend(manual);
+                    if let Some(obstacle) = verdict.obstacle {
+                        let reason = format!("old values of {name} may still be in use: {obstacle}");
+                        remainder.reasons.push(reason);
+                        let named = transient.iter().take(MAX_WARNINGS);
+                        remainder.reasons.extend(named.map(Holdout::to_string));
+                    }
+                }
+                // The key only looks like that of a variable.
+                Err(error) if error.kind == ErrorKind::NotFound => {}
+                Err(error) if error.kind == ErrorKind::Denied => remainder.reasons.push(format!(
+                    "only somebody who may change all variables of {name} can wait for its requests and workers"
+                )),
+                Err(error) => remainder.reasons.push(format!("the processes of {name} are unknown: {error}")),
+            }
+        }
+        remainder
     }
 }
 
-fn warn_about(gone: &[&Host], revision: i64, output: &mut Output) {
-    for host in gone.iter().take(MAX_WARNED_HOSTS) {
-        output.warn(&format!("warning: not waiting for {}", describe(host, revision)));
+/// Prints the first few `items`, and counts the others, which `rest` names.
+fn warn_of_unawaited(items: Vec<String>, rest: &str, output: &mut Output) {
+    for item in items.iter().take(MAX_WARNINGS) {
+        output.warn(&format!("warning: not waiting for {item}"));
     }
-    if gone.len() > MAX_WARNED_HOSTS {
-        let more = gone.len() - MAX_WARNED_HOSTS;
-        output.warn(&format!(
-            "warning: not waiting for {more} more hosts, which `cfgctl hosts` lists"
-        ));
+    if items.len() > MAX_WARNINGS {
+        let more = items.len() - MAX_WARNINGS;
+        output.warn(&format!("warning: not waiting for {more} more {rest}"));
     }
-}
-
-fn describe(host: &Host, revision: i64) -> String {
-    format!(
-        "{} ({}) is {}: it reported revision {} {}s ago",
-        escape_cell(&host.name),
-        escape_cell(&host.data_dir),
-        host_state_at(host, revision).name(),
-        host.revision,
-        host.reported_ago.as_secs()
-    )
 }

@@ -7,6 +7,7 @@
 mod merge;
 mod report;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cfgstore_proto::ErrorCode;
@@ -104,6 +105,9 @@ impl Host {
 pub struct Survey {
     /// The hosts, sorted by name and data directory.
     pub hosts: Vec<Host>,
+    /// The machines that have not reported since a restore, and may still serve their last values. Only
+    /// [`Fleet::check`] has them.
+    pub unheard: Vec<Host>,
     /// One explanation for each member whose hosts may be missing.
     pub gaps: Vec<String>,
 }
@@ -201,6 +205,7 @@ impl Fleet {
             .count();
         let mut needed = voters / 2 + 1;
         let (mut hosts, mut gaps, mut absent) = (Vec::new(), Vec::new(), Vec::new());
+        let mut unheard = BTreeMap::new();
         loop {
             let limit = if needed == 0 {
                 grace.max(began.elapsed())
@@ -222,6 +227,10 @@ impl Fleet {
                             .into_iter()
                             .map(|host| Host::from_wire(host, self.cluster_id)),
                     );
+                    for known in response.unheard {
+                        let host = Host::from_wire(known, self.cluster_id);
+                        unheard.insert(host.name.clone(), host);
+                    }
                     gaps.extend((!response.incomplete.is_empty()).then(|| gap(&response.incomplete)));
                     needed = needed.saturating_sub(usize::from(!member.is_learner));
                 }
@@ -237,8 +246,13 @@ impl Fleet {
         if self.members.is_empty() {
             gaps.push("no member has finished starting".to_owned());
         }
+        // A machine may have just reported to another member.
+        for host in &hosts {
+            unheard.remove(&host.name);
+        }
         Survey {
             hosts: merge::newest(hosts),
+            unheard: unheard.into_values().collect(),
             gaps,
         }
     }
@@ -257,6 +271,19 @@ pub async fn environment_status(
         request.clone()
     )
     .await
+}
+
+/// Makes the status of an environment disregard an exported copy, a host or a host's workers.
+pub async fn forget(client: &Client, request: pb::ForgetRequest) -> Result<()> {
+    send!(
+        client,
+        Call::write("forgetting", b""),
+        HostsClient,
+        forget,
+        request
+    )
+    .await?;
+    Ok(())
 }
 
 async fn check(client: &Client, request: pb::CheckHostsRequest) -> Result<pb::HostsResponse> {

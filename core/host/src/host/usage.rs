@@ -3,14 +3,14 @@
 //!
 //! The result goes into the host's metrics, and into its reports to the members, from which `cfgctl env status`
 //! answers. A *laggard* is a process that has older values, or another reason why the stored values are not in use. A
-//! *remark* is an observation that does not affect the verdict. A report has little room, so both lists may be
+//! *remark* is any other observation, such as a missing worker. A report has little room, so both lists may be
 //! truncated.
 
 use std::time::Instant;
 
 use cfgstore_client::environment::Name;
 use cfgstore_link_values::wording::{CURRENT, OUTDATED, UNKNOWN, is_warning, state_of};
-use cfgstore_link_values::{Cause, Laggard, Remark, new_laggard};
+use cfgstore_link_values::{Cause, Laggard, Remark, new_laggard, resolves_automatically};
 use cfgstore_proto::cfgstore::v1::{EnvironmentUsage, HostUsage};
 use cfgstore_server_base::metrics::{Samples, catalog};
 use prost::Message;
@@ -144,21 +144,26 @@ pub fn summarize_usage(usage: &HostUsage) -> UsageSummary {
     usage.environments.iter().map(summarize_environment).collect()
 }
 
-/// Fills the room that the report has left, with the warnings first. `remarks` has a list for each environment.
+/// Fills the room that the report has left, with the warnings first. `remarks` has a list for each environment. An
+/// environment whose warnings do not all fit gets a laggard instead, so that it does not look current.
 fn add_remarks(report: &mut HostUsage, remarks: &[Vec<Remark>]) {
-    // In protobuf, a remark needs a tag and a length, and the length of its environment may need another byte.
+    // In protobuf, an item needs a tag and a length, and the length of its environment may need another byte.
     const FRAME_BYTES: usize = 4;
-    let mut room = MAX_REPORT_BYTES.saturating_sub(report.encoded_len());
+    let with_warnings = remarks.iter().filter(|own| own.iter().any(is_warning)).count();
+    let mut room = MAX_REPORT_BYTES.saturating_sub(report.encoded_len() + with_warnings * FRAME_BYTES);
 
     for wants_warnings in [true, false] {
         for (usage, own_remarks) in report.environments.iter_mut().zip(remarks) {
             let wanted = own_remarks
                 .iter()
                 .filter(|remark| is_warning(remark) == wants_warnings);
-            for remark in wanted.take(MAX_REMARKS) {
-                if let Some(rest) = room.checked_sub(remark.encoded_len() + FRAME_BYTES) {
-                    room = rest;
+            for (index, remark) in wanted.enumerate() {
+                let bytes = remark.encoded_len() + FRAME_BYTES;
+                if index < MAX_REMARKS && bytes <= room {
+                    room -= bytes;
                     usage.remarks.push(remark.clone());
+                } else if wants_warnings && usage.laggards.is_empty() {
+                    usage.laggards.push(new_laggard(Cause::Other, ""));
                 }
             }
         }
@@ -178,9 +183,10 @@ fn truncate_report(environments: Vec<EnvironmentUsage>) -> HostUsage {
             if laggards.len() <= kept {
                 continue;
             }
-            let count = laggards.drain(kept..).map(|dropped| dropped.count).sum();
+            let dropped = laggards.split_off(kept);
             laggards.push(Laggard {
-                count,
+                count: dropped.iter().map(|laggard| laggard.count).sum(),
+                has_transient: dropped.iter().any(resolves_automatically),
                 ..new_laggard(Cause::Other, "")
             });
         }
@@ -217,6 +223,22 @@ mod tests {
         assert!(report.encoded_len() <= MAX_REPORT_BYTES);
         assert_eq!(report.environments[0].remarks, remarks[0]);
         assert_eq!(report.environments[99].remarks, [left]);
+    }
+
+    #[test]
+    fn an_environment_whose_warning_has_no_room_does_not_look_current() {
+        let left = Remark {
+            kind: cfgstore_link_values::RemarkKind::WorkerLeft.into(),
+            name: "x".repeat(100),
+            ..Remark::default()
+        };
+        let mut report = truncate_report(vec![EnvironmentUsage::default(); 100]);
+        add_remarks(&mut report, &vec![vec![left]; 100]);
+        assert!(report.encoded_len() <= MAX_REPORT_BYTES);
+        assert!(report.environments[99].remarks.is_empty());
+        for usage in report.environments {
+            assert_eq!(usage.remarks.len() + usage.laggards.len(), 1);
+        }
     }
 
     #[test]

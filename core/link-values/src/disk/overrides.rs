@@ -48,7 +48,7 @@ fn read_error(environment: &Name, reason: &str) -> Error {
     Error::new(
         ErrorKind::Sealed,
         message.hint(format!(
-            "`sudo cfgctl env override {environment} --remove` removes them"
+            "`sudo cfgctl env override {environment} --remove --force` removes them"
         )),
     )
 }

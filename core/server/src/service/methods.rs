@@ -234,6 +234,7 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/cfgstore.v1.Hosts/List" => method!(features.hosts.list, single => single),
         "/cfgstore.v1.Hosts/Check" => method!(features.hosts.check, single => single),
         "/cfgstore.v1.Hosts/Environment" => method!(features.status.environment, single => single),
+        "/cfgstore.v1.Hosts/Forget" => method!(features.status.forget, single => single),
         "/cfgstore.v1.Invitations/Create" => method!(features.invitations.create, single => single),
         "/cfgstore.v1.Invitations/List" => method!(features.invitations.list, single => single),
         "/cfgstore.v1.Invitations/Revoke" => method!(features.invitations.revoke, single => single),

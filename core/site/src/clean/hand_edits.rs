@@ -47,6 +47,8 @@ pub async fn find_hand_edits(
 /// Returns 0 for a file that cannot be examined.
 fn modified_unix_ms(file: &Path) -> u64 {
     let modified = file.metadata().and_then(|metadata| metadata.modified());
-    let since_epoch = modified.ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    let since_epoch = modified
+        .ok()
+        .and_then(|time| time.duration_since(UNIX_EPOCH).ok());
     since_epoch.map_or(0, |duration| duration.as_millis() as u64)
 }

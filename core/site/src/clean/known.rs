@@ -102,7 +102,8 @@ impl StoredValueHistory {
 
     /// Returns whether a variable has or had a resolved value.
     pub fn has_had(&self, name: &str, value: &str) -> bool {
-        self.texts.contains(&(name.to_owned(), Text::literal(value).template()))
+        self.texts
+            .contains(&(name.to_owned(), Text::literal(value).template()))
     }
 
     /// Returns whether the store has or had the value of a line, or the line is empty. `pieces` are the value as it is

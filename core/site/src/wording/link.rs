@@ -10,7 +10,10 @@ use cfgstore_client::{Error, ErrorKind, cause, shell_word};
 use cfgstore_common::join_abbreviated;
 use cfgstore_import::DOTENV_DUMP;
 use cfgstore_join::pb::UsageFinding;
-use cfgstore_link_values::wording::{IGNORED_EDIT, edit_advice, unknown_finding, warning_finding};
+use cfgstore_link_values::edited_laggard;
+use cfgstore_link_values::wording::{
+    IGNORED_EDIT, describe_laggard, edit_advice, outdated_finding, unknown_finding, warning_finding,
+};
 use cfgstore_links::resolve::ForeignSymlink;
 
 use super::php::{ENABLE, RUN_AS_ROOT_HINT};
@@ -258,7 +261,7 @@ impl Display for ValueNote {
                 };
                 write!(
                     out,
-                    "this host overrides {names}, until you run `sudo cfgctl env override {environment} --remove --when-current`"
+                    "this host overrides {names}, until you run `sudo cfgctl env override {environment} --remove`"
                 )
             }
         }
@@ -309,9 +312,11 @@ impl Display for ServedRequest {
 }
 
 impl IneffectiveEdit {
-    /// Returns the warning for `cfgctl env status`.
-    pub fn describe(&self, environment: &str) -> UsageFinding {
+    /// Returns the finding or warning for `cfgctl env status`.
+    pub fn describe(&self, name: &cfgstore_client::environment::Name) -> UsageFinding {
+        let environment = name.as_str();
         match self {
+            IneffectiveEdit::Applied { file, names } => describe_laggard(name, &edited_laggard(file, names)),
             IneffectiveEdit::Ignored { file, names } => warning_finding(
                 IGNORED_EDIT,
                 format!(
@@ -324,7 +329,7 @@ impl IneffectiveEdit {
                     edit_advice(environment, &file.to_string_lossy())
                 ),
             ),
-            IneffectiveEdit::Hidden { site, names } => warning_finding(
+            IneffectiveEdit::Hidden { site, names } => outdated_finding(
                 "hidden_change",
                 format!(
                     "a change of {} may not reach {}, which had that value from elsewhere when `env setup` tried one",

@@ -132,11 +132,14 @@ pub struct Override {
     /// The variables. For one NAME without a value, the command prompts, or reads standard input without its last newline
     #[arg(value_name = "NAME[=VALUE]")]
     pub variables: Vec<String>,
-    /// Return to the stored values of these variables, or of all
+    /// Remove these overrides, or all. It fails and keeps them unless the store has the same values, and this host has got those
     #[arg(long)]
     pub remove: bool,
-    /// Remove them only if the store has the same values, and once this host has got those. Otherwise it fails and keeps them
+    /// Remove them even if that changes values. A host that is cut off returns to the last ones that it got
     #[arg(long, requires = "remove")]
+    pub force: bool,
+    /// The default
+    #[arg(long, hide = true, requires = "remove", conflicts_with = "force")]
     pub when_current: bool,
     /// Take the values as they are, and keep ${…} as text
     #[arg(long, conflicts_with = "remove")]

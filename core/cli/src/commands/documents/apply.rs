@@ -60,7 +60,11 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     // Compare the files with the store.
     let range = Range::prefix(&arguments.prefix);
     // `waiter` is `None` without --wait.
-    let waiter = Waiter::prepare(client, &range, &arguments.wait).await?;
+    let keys_of_files = source
+        .documents
+        .keys()
+        .map(|name| format!("{}{name}", arguments.prefix));
+    let waiter = Waiter::prepare(client, &range, keys_of_files, &arguments.wait).await?;
     let progress = Progress::spinner(output, "Reading the store");
     let (mut stored, envelopes) = sealed::read_and_decrypt(client, &range).await?;
     ignore_variables(&mut stored, &arguments.prefix, &source);

@@ -37,8 +37,7 @@ pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Outp
         held::check_nothing_is_held(client, environment).await?;
         let copy = outage_copy::read_copy(client, environment).await?;
         write_outage_copy(&copy, arguments, output)?;
-        outage_copy::record_export(client, environment, &copy).await;
-        return Ok(());
+        return outage_copy::record_export(client, environment, &copy).await;
     }
 
     let (variables, deleted) = read_variables(client, environment, arguments).await?;

@@ -4,7 +4,7 @@
 use cfgstore_client::environment::Name;
 use cfgstore_client::environments::WriteVariablesRequest;
 use cfgstore_client::fleet::environment_status;
-use cfgstore_client::{Client, Error, ErrorKind, Range, cause};
+use cfgstore_client::{Client, Error, ErrorKind, cause};
 use cfgstore_join::pb::EnvironmentStatusRequest;
 use cfgstore_link_values::Fingerprint;
 use cfgstore_link_values::wording::{DISPLACED, displaced_advice};
@@ -113,7 +113,7 @@ pub async fn accept_backup(
         accepts_backup: true,
         ..Default::default()
     };
-    let waiter = Waiter::prepare(client, &Range::prefix(environment.folder()), &writing.wait).await?;
+    let waiter = Waiter::for_variables(client, environment, &writing.wait).await?;
     let response = client.write_variables(request, &writing.intent.comment).await?;
     report_written(response.header.unwrap_or_default().revision, waiter, output).await
 }

@@ -4,7 +4,7 @@
 //! own copy of the environment, and writes an encrypted file in the data directory, which running processes check
 //! regularly.
 //!
-//! The file is *sealed*, that is, encrypted, with the environment's own keys. With `--when-current`, a removal first
+//! The file is *sealed*, that is, encrypted, with the environment's own keys. Without `--force`, a removal first
 //! waits until the host's copy equals the store, and is refused if it would change a value.
 
 use std::collections::BTreeMap;
@@ -18,7 +18,6 @@ use cfgstore_common::join_abbreviated;
 use cfgstore_link_values::disk::{Overrides, SavedFolder, SealedOverrides};
 use cfgstore_links::Links;
 use cfgstore_links::file::{RELOAD_INTERVAL_MS, read_links_or_empty};
-use cfgstore_local::Source;
 use cfgstore_local::environment::Variables;
 use cfgstore_write_warnings::{EnteredVariable, is_secret_variable};
 use serde_json::json;
@@ -38,10 +37,7 @@ use cfgstore_site::link::{HostUsage, find_running_commands};
 /// The time that running processes need to notice a changed file: their polling interval, plus a margin for their
 /// coarse clock.
 const RELOAD_DELAY: Duration = Duration::from_millis(RELOAD_INTERVAL_MS + 20);
-/// The timeout for the question to the store in [`warn_of_changed_values`]. It is short, because the answer only
-/// chooses the wording of a warning.
-const STORE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
-/// The pause between two comparisons for `--when-current`.
+/// The pause between two comparisons with the store.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub async fn run(connection: &Connection, arguments: &Override, output: &mut Output) -> Result<(), Failure> {
@@ -59,12 +55,8 @@ pub async fn run(connection: &Connection, arguments: &Override, output: &mut Out
         return print_overrides(environment, &present, output);
     }
 
-    if arguments.when_current {
+    if is_checked_removal(arguments, &paths) {
         wait_until_current(&options, environment).await?;
-        let names = names_changed_by_removal(&options, &paths, environment, &arguments.variables)?;
-        if !names.is_empty() {
-            return Err(OverrideError::DiffersFromStore { names }.into());
-        }
     }
 
     let overrides = update_file(arguments, &options, &paths)?;
@@ -79,6 +71,12 @@ pub async fn run(connection: &Connection, arguments: &Override, output: &mut Out
     Ok(())
 }
 
+/// Returns whether the command removes overrides, and must not change a value by that.
+fn is_checked_removal(arguments: &Override, paths: &HostPaths) -> bool {
+    let has_none = SealedOverrides::read(paths, &arguments.environment).is_ok_and(|file| file.digest() == 0);
+    arguments.remove && !arguments.force && !has_none
+}
+
 /// Changes the file of overrides under its lock, and returns those that it then has.
 fn update_file(arguments: &Override, options: &Options, paths: &HostPaths) -> Result<Overrides, Failure> {
     let environment = &arguments.environment;
@@ -90,12 +88,17 @@ fn update_file(arguments: &Override, options: &Options, paths: &HostPaths) -> Re
     };
 
     let _lock = SealedOverrides::lock(paths).map_err(|error| write_error(paths, &error))?;
+    if is_checked_removal(arguments, paths) {
+        let names = names_changed_by_removal(options, paths, environment, &arguments.variables)?;
+        if !names.is_empty() {
+            return Err(OverrideError::DiffersFromStore { names }.into());
+        }
+    }
+
     let removes_all = arguments.remove && arguments.variables.is_empty();
     let (overrides, sealed) = if removes_all {
-        // Removing all overrides needs no decryption. So it works even if the file is damaged, or if the host has lost
-        // its right to decrypt.
-        let all_overrides = &[];
-        warn_of_changed_values(options, paths, environment, all_overrides);
+        // Removing all overrides needs no decryption. So with --force it works even if the file is damaged, or if the
+        // host has lost its right to decrypt.
         (Overrides::default(), SealedOverrides::default())
     } else {
         apply_changes(arguments, assigned, options, paths)?
@@ -127,7 +130,10 @@ async fn wait_until_current(options: &Options, environment: &Name) -> Result<(),
             Ok(stored) if read_without_overrides(options, environment)?.stored == stored => return Ok(()),
             Ok(_) => "its copy has other values than the store".to_owned(),
             Err(error) if is_outage(&error) => format!("it does not reach the store: {}", error.message),
-            Err(error) => return Err(error.into()),
+            Err(error) => {
+                let cause = error.message.to_string();
+                return Err(OverrideError::HostNotCurrent { cause }.into());
+            }
         };
         if Instant::now() >= deadline {
             return Err(OverrideError::HostNotCurrent { cause }.into());
@@ -167,7 +173,6 @@ fn apply_changes(
                 return Err(OverrideError::UnknownOverride { environment }.into());
             }
         }
-        warn_of_changed_values(options, paths, environment, &arguments.variables);
     } else {
         for assignment in assigned {
             let name = assignment.name;
@@ -298,31 +303,6 @@ fn names_changed_by_removal(
         (removed.is_empty() || removed.contains(name)) && before.values.get(name) != after.values.get(name)
     });
     Ok(join_abbreviated(names))
-}
-
-/// Warns if removing these overrides changes any values, and says whether the host's copy is known to equal the store.
-/// An empty `removed` stands for all overrides.
-fn warn_of_changed_values(options: &Options, paths: &HostPaths, environment: &Name, removed: &[String]) {
-    let names = names_changed_by_removal(options, paths, environment, removed).unwrap_or_default();
-    if names.is_empty() {
-        return;
-    }
-
-    let ask_store = |source: &mut Source| {
-        let client = source.client(STORE_CHECK_TIMEOUT).ok()?;
-        client
-            .run(async |client| client.variables(environment, 0).await)
-            .ok()
-    };
-    let in_store = with_host_copy(options.clone(), ask_store).flatten();
-    let is_current =
-        read_without_overrides(options, environment).is_ok_and(|own| Some(own.stored) == in_store);
-
-    if is_current {
-        Warning::ReturnsToStoredValue { names }.print();
-    } else {
-        Warning::ReturnsToLastKnownValue { names }.print();
-    }
 }
 
 fn print_overrides(environment: &Name, overrides: &Overrides, output: &mut Output) -> Result<(), Failure> {

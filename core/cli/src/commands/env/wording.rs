@@ -35,10 +35,6 @@ pub enum Warning<'a> {
     OverriddenOnHosts { environment: &'a Name, hosts: String },
     /// The command shows the store's values, but this host's sites have others.
     OverriddenHere { names: String },
-    /// Removing an override changes its value, and this host's copy equals the store.
-    ReturnsToStoredValue { names: String },
-    /// Removing an override changes its value, and this host's copy may be older than the store.
-    ReturnsToLastKnownValue { names: String },
     /// A command uses the values that this host holds on to, instead of the store's.
     HeldHere { environment: &'a Name },
     /// The host's copy has the values of a restored backup.
@@ -87,21 +83,11 @@ impl fmt::Display for Warning<'_> {
             Warning::OverriddenOnHosts { environment, hosts } => write!(
                 f,
                 "an override outranks this on {hosts}; run `sudo cfgctl env override {environment} \
-                 --remove --when-current` there"
+                 --remove` there"
             ),
             Warning::OverriddenHere { names } => write!(
                 f,
                 "this host overrides the stored {names}; --host-copy shows what its sites have"
-            ),
-            Warning::ReturnsToStoredValue { names } => write!(
-                f,
-                "the store has another value for {names}, to which this host returns"
-            ),
-            Warning::ReturnsToLastKnownValue { names } => write!(
-                f,
-                "this host is not known to be current, and returns to the value for {names} that it \
-                 had last, whatever the store has now; if that is wrong, override it again, and later \
-                 remove it with --when-current"
             ),
             Warning::HeldHere { environment } => write!(
                 f,
@@ -186,7 +172,7 @@ impl fmt::Display for Hint<'_> {
             Hint::FinishOverride { environment } => write!(
                 f,
                 "repeat this on each host. Later, store the values with `cfgctl env set`, and run \
-                 `sudo cfgctl env override {environment} --remove --when-current`"
+                 `sudo cfgctl env override {environment} --remove`"
             ),
             Hint::HostDecryptionIsUnrecorded => f.write_str(
                 "programs that decrypt on their host leave no record; `cfgctl env access ENV` lists \

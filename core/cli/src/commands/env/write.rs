@@ -10,7 +10,7 @@ use cfgstore_client::environment::{Name, Stored, Text};
 use cfgstore_client::environments::{
     ResultKind, Secrecy, VariableResult, VariableWrite, WriteVariablesRequest, WriteVariablesResponse,
 };
-use cfgstore_client::{Client, Error, ErrorKind, Range, cause};
+use cfgstore_client::{Client, Error, ErrorKind, cause};
 use cfgstore_common::join_abbreviated;
 use cfgstore_links::file;
 use cfgstore_os::{User, effective_user_id};
@@ -86,7 +86,7 @@ pub async fn write_and_report(
         ..WriteCheck::new(client, writes, intent.caution)
     };
     let formerly_plaintext = find_newly_encrypted(client, environment, &preview.results).await?;
-    let waiter = Waiter::prepare(client, &Range::prefix(environment.folder()), &writing.wait).await?;
+    let waiter = Waiter::for_variables(client, environment, &writing.wait).await?;
 
     let response = if writing.dry_run {
         check.check_without_writing().await?;

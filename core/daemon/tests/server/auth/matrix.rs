@@ -185,6 +185,7 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("Hosts/List", "", ROOT, OK),
     ("Hosts/Check", "'key':<a/k>", OWNER, OK),
     ("Hosts/Environment", "'environment':'none'", ROOT, "NotFound: cfgstore: the environment none does not exist; see `cfgctl env list`"),
+    ("Hosts/Forget", "'environment':'none'", ROOT, "NotFound: cfgstore: the environment none does not exist; see `cfgctl env list`"),
     ("Invitations/Create", "", ROOT, "InvalidArgument: cfgstore: the role is viewer, editor or approver"),
     ("Invitations/List", "", ROOT, OK),
     ("Invitations/Revoke", "", ROOT, "NotFound: cfgstore: no invitation is for this user; see `cfgctl invite list`"),

@@ -129,12 +129,13 @@ pub fn delete_command(state: &State, caller: &Caller, environment: &Name) -> Res
             .map_err(|error| errors::of_command(error.into()))?;
     }
 
-    // Also delete the two keys of the declaration, and the records of the last import and of the last export.
+    // Also delete the two keys of the declaration, and the records of imports, exports and forgotten hosts.
     keys.extend([
         environment.folder().into(),
         record_key(environment),
         import::record_key(environment),
         super::exported::record_key(environment),
+        super::forgotten::record_key(environment),
     ]);
     // A write without a value is a deletion.
     let mut writes = Vec::from_iter(keys.into_iter().map(|key| put_or_delete(key, None)));

@@ -55,6 +55,11 @@ pub fn outdated_secrets(state: &State, environment: &Name) -> BTreeSet<String> {
         .unwrap_or_default()
 }
 
+/// Returns whether a copy has been exported, and not forgotten since.
+pub fn is_recorded(state: &State, environment: &Name) -> bool {
+    last_export(state, environment).is_some()
+}
+
 fn last_export(state: &State, environment: &Name) -> Option<Export> {
     let record = state.get(&record_key(environment))?;
     let declaration = state.get(environment.folder().as_bytes())?;

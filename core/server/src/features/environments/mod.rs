@@ -13,6 +13,7 @@ pub(super) mod after_restore;
 mod declaration;
 mod examine;
 pub(super) mod exported;
+pub(super) mod forgotten;
 pub(super) mod import;
 mod other_keys;
 mod plan;
@@ -340,6 +341,9 @@ impl Environments {
         } else {
             self.hosts.holds(&environment)
         };
+        let edits = self
+            .hosts
+            .laggards_with(cfgstore_link_values::Cause::Edited, &environment);
         let make_plan = move || {
             let is_copy = !params.import && !params.copy_of.is_empty();
             let source = if is_copy {
@@ -351,6 +355,7 @@ impl Environments {
             let mut plan =
                 VariablesPlan::new(writer_in(&environment), source.as_ref().map(writer_in), &params)?;
             plan.release_deleted(&state, &environment, &params, &holds)?;
+            plan.rewrite_edited(&state, &environment, &params, &edits);
             Ok((plan.to_command()?, plan))
         };
         self.ctx.short_work.run(make_plan).await?

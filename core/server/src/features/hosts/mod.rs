@@ -27,7 +27,7 @@ use cfgstore_host::host::mirror::Mirror;
 use cfgstore_host::host::pools::series::last_completed_step;
 use cfgstore_host::host::report::HostIdentity;
 use cfgstore_host::host::usage::{UsageSummary, summarize_usage};
-use cfgstore_join::HOST_USER_PREFIX;
+use cfgstore_join::{HOST_USER_PREFIX, MissingMachine};
 use cfgstore_link_values::{Cause, EnvironmentTag, Laggard};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_server_base::errors;
@@ -36,6 +36,8 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use tokio::sync::watch;
 use tonic::{Response, Status};
 
+use super::environments::forgotten::Forgotten;
+use super::join::records::unheard_machines;
 use super::status::processes::Processes;
 use crate::admission::Guard;
 use crate::auth;
@@ -131,8 +133,10 @@ impl Hosts {
         }
         let traffic = self.traffic.lock().ignore_poison().totals(last_completed_step());
         let with_states = true;
-        self.build_hosts_response(traffic, with_states, |entry| Some(entry.report.clone()))
-            .await
+        self.build_hosts_response(traffic, with_states, Vec::new(), |entry| {
+            Some(entry.report.clone())
+        })
+        .await
     }
 
     /// Returns the revision of each host that reads some keys, for a caller who may write those keys and waits for
@@ -159,8 +163,15 @@ impl Hosts {
             self.urgent.local_waiter.notify_one();
         }
 
+        let keys = KeyRange::new(&key, &range_end);
+        let unheard = self.unheard_readers(&state, keys);
+        let forgotten = environment_around(&state, keys).map(|name| Forgotten::of(&state, name));
+        let forgotten = forgotten.unwrap_or_default();
         let mut is_reader_by_user = HashMap::new();
-        self.build_hosts_response(None, with_states, move |entry| {
+        self.build_hosts_response(None, with_states, unheard, move |entry| {
+            if forgotten.has_host(&entry.report) {
+                return None;
+            }
             let is_reader = is_reader_by_user
                 .entry(entry.user.clone())
                 .or_insert_with(|| may_read_any(&state, entry.user.clone(), KeyRange::new(&key, &range_end)));
@@ -230,6 +241,15 @@ impl Hosts {
 
     /// Returns the report of each host that holds on to variables of an environment since a restore.
     pub(super) fn holds(&self, environment: &cfgstore_client::environment::Name) -> Vec<Laggard> {
+        self.laggards_with(Cause::Displaced, environment)
+    }
+
+    /// Returns what the hosts report about an environment with this cause.
+    pub(super) fn laggards_with(
+        &self,
+        cause: Cause,
+        environment: &cfgstore_client::environment::Name,
+    ) -> Vec<Laggard> {
         let tag = EnvironmentTag::of(environment);
         let entries = self.latest_reports(Instant::now());
         let reports = entries.iter().filter_map(|entry| entry.report.usage.as_ref());
@@ -237,7 +257,7 @@ impl Hosts {
             .flat_map(|usage| &usage.environments)
             .filter(|usage| EnvironmentTag(usage.tag) == tag)
             .flat_map(|usage| &usage.laggards)
-            .filter(|laggard| laggard.cause() == Cause::Displaced)
+            .filter(|laggard| laggard.cause() == cause)
             .cloned()
             .collect()
     }
@@ -270,6 +290,39 @@ impl Hosts {
         let entries = self.latest_reports(Instant::now());
         let processes = Processes::new(&self.ctx, &entries);
         processes.reports_of_node(name).len() > 1
+    }
+
+    /// Returns the machines that may still serve some of the keys from before a restore, and have not reported since.
+    fn unheard_readers(&self, state: &State, keys: KeyRange<'_>) -> Vec<pb::KnownHost> {
+        let mut machines = unheard_machines(state);
+        if machines.is_empty() {
+            return Vec::new();
+        }
+        let now = Instant::now();
+        let entries = self.latest_reports(now);
+        let processes = Processes::new(&self.ctx, &entries);
+        let may_serve = |name: &str, machine: &MissingMachine| match environment_around(state, keys) {
+            Some(environment) => machine.may_serve(environment.as_str()),
+            None => {
+                cfgstore_join::now() < machine.until
+                    && may_read_any(state, Some(format!("{HOST_USER_PREFIX}{name}")), keys)
+            }
+        };
+        machines.retain(|name, machine| may_serve(name, machine));
+
+        let silent_ms = self.time_accepting_reports(now).as_millis() as u64;
+        let to_wire = |name: &String| pb::KnownHost {
+            report: Some(pb::HostReport {
+                name: name.clone(),
+                ..Default::default()
+            }),
+            silent_ms,
+            ..Default::default()
+        };
+        let unheard = machines
+            .keys()
+            .filter(|name| processes.reports_of_node(name).is_empty());
+        unheard.map(to_wire).collect()
     }
 
     /// Returns whether all agents have had the time to report.
@@ -342,6 +395,7 @@ impl Hosts {
         &self,
         traffic: Option<pb::Traffic>,
         with_states: bool,
+        unheard: Vec<pb::KnownHost>,
         mut select: impl FnMut(&ReceivedReport) -> Option<pb::HostReport> + Send + 'static,
     ) -> Reply<pb::HostsResponse> {
         let ctx = self.ctx.clone();
@@ -373,12 +427,21 @@ impl Hosts {
                 traffic,
                 relays,
                 awaited: 0,
+                unheard,
             };
             let is_read = true;
             bounded(response, is_read)
         };
         self.ctx.short_work.run(build).await?
     }
+}
+
+/// Returns the environment in whose folder a range begins.
+fn environment_around<'a>(
+    state: &'a State,
+    keys: KeyRange<'_>,
+) -> Option<&'a cfgstore_client::environment::Name> {
+    state.environment_of(KeyRange::Single(keys.start()))
 }
 
 /// Says why a member may not know all hosts. The result is empty if it knows them.

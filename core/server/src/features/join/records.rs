@@ -214,6 +214,11 @@ pub(crate) struct JoinRecords {
     pub unheard: BTreeMap<String, MissingMachine>,
 }
 
+/// Reads the machines that have not reported since a restore, by their names.
+pub(crate) fn unheard_machines(state: &State) -> BTreeMap<String, MissingMachine> {
+    read_folder(state, "unheard/")
+}
+
 /// Returns the store's key of a record. `folder` includes its final slash, such as `token/`.
 pub(super) fn record_key(folder: &str, name: &str) -> Bytes {
     [JOIN_PREFIX, folder.as_bytes(), name.as_bytes()].concat().into()
@@ -297,7 +302,7 @@ impl JoinRecords {
             authorities: read_authorities(state).unwrap_or_default(),
             tokens: read_folder(state, "token/"),
             identities: read_folder(state, "key/"),
-            unheard: read_folder(state, "unheard/"),
+            unheard: unheard_machines(state),
         }
     }
 

@@ -1,8 +1,8 @@
 //! Remembers the machines that a restored cluster has not heard from. They may still serve their last values.
 //!
 //! After a restore from a backup, `cfgctl env status` must warn of each machine that may still serve an *environment*,
-//! a folder of an application's variables, with outdated values. The identities of the cluster's machines are not
-//! enough for that:
+//! a folder of an application's variables, with outdated values, and a write's `--wait` must wait for it. The
+//! identities of the cluster's machines are not enough for that:
 //!
 //! - A restore deletes the identities of the former members, and soon those of containers.
 //! - The backup never had the identities of the hosts that joined after it.
@@ -35,13 +35,13 @@ const MAX_ENVIRONMENTS: usize = 8;
 /// The number of records is limited, because all are written in one command.
 const MAX_RECORDS: usize = 5_000;
 
-/// Returns the record with which to wait for a machine, or `None` if it could serve no environment.
+/// Returns the record with which to wait for a machine, or `None` if it has never finished joining.
 fn unheard_record(identity: &Identity, state: &State) -> Option<MissingMachine> {
     let served = state
         .environments()
         .filter(|name| could_serve(identity, name, state));
     let names = Vec::from_iter(served.map(Name::to_string));
-    if names.is_empty() || identity.stage != JoinStage::Joined {
+    if identity.stage != JoinStage::Joined {
         return None;
     }
 
@@ -79,7 +79,7 @@ pub fn known_machines(state: &State) -> BTreeMap<String, MissingMachine> {
 }
 
 impl JoinRecords {
-    /// Returns the machines that are unheard already, and every node that could serve an environment.
+    /// Returns the machines that are unheard already, and every node.
     fn machines_to_wait_for(&self, state: &State) -> BTreeMap<String, MissingMachine> {
         let mut machines = self.unheard.clone();
         for (_, identity) in self.nodes() {

@@ -4,8 +4,8 @@
 //! host is current only by its own recent report, so one that should have reported and has not is listed too. None of
 //! this concerns the cluster's health.
 //!
-//! A *laggard* is the process or cause behind a finding. A *remark* is an observation that does not affect the host's
-//! state. A *scan* is a host's periodic inspection of its processes.
+//! A *laggard* is the process or cause behind a finding. A *remark* is any other observation, such as a missing
+//! worker. A *scan* is a host's periodic inspection of its processes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,17 +20,19 @@ use cfgstore_join::{HOST_USER_PREFIX, now, pb};
 use cfgstore_link_values::wording::{
     LOST, describe_ended_container, describe_laggard, describe_remark, is_warning, state_of_host,
 };
-use cfgstore_link_values::{Cause, EnvironmentTag, Fingerprint, ValuesId, new_laggard};
+use cfgstore_link_values::{Cause, EnvironmentTag, Fingerprint, RemarkKind, ValuesId, new_laggard};
 use cfgstore_os::Machine;
 use cfgstore_server_base::errors;
 use cfgstore_store::{KeyRange, State};
 use futures_util::future::join_all;
+use tonic::Status;
 
 use super::probe;
-use super::processes::{Processes, REPORT_TIMEOUT, is_reporting};
+use super::processes::{HostKey, Processes, REPORT_TIMEOUT, is_reporting};
 use super::wording::{self, UnknownReason};
 use crate::context::Context;
 use crate::features::environments::exported;
+use crate::features::environments::forgotten::Forgotten;
 use crate::features::hosts::{Hosts, ReceivedReport, incompleteness_reason, may_read_any};
 use crate::features::join::records::JoinRecords;
 
@@ -47,10 +49,7 @@ pub(super) async fn environment_status(
 ) -> Reply<pb::EnvironmentStatus> {
     let call = request.call();
     let request = request.into_inner();
-    let name = request
-        .environment
-        .parse::<Name>()
-        .map_err(|error| errors::invalid(Message::ending_in(&error, error.problem.hint())))?;
+    let name = parse_name(&request.environment)?;
 
     // The folder's own key holds the environment's declaration, so the variables begin just after it.
     let first_key = name.key("\0").into_bytes();
@@ -60,10 +59,7 @@ pub(super) async fn environment_status(
             access.check_write_permission(KeyRange::new(&first_key, &range_end))
         })
         .await?;
-    if !state.environments().any(|declared| *declared == name) {
-        let is_restored = !state.ancestors().is_empty();
-        return Err(wording::unknown_environment_error(&name, is_restored));
-    }
+    check_declared(&state, &name)?;
 
     let absent = find_absent_members(ctx, &hosts.latest_reports(Instant::now())).await;
     let worker_ctx = ctx.clone();
@@ -76,6 +72,7 @@ pub(super) async fn environment_status(
             stored: Fingerprint::of_entries(&name, entries),
             lost_after: Some(Duration::from_secs(request.lost_after_secs)).filter(|limit| !limit.is_zero()),
             keys: KeyRange::new(&first_key, &range_end),
+            forgotten: Forgotten::of(&state, &name),
             state: &state,
             name,
         };
@@ -83,6 +80,20 @@ pub(super) async fn environment_status(
         bounded(query.build_status(&worker_ctx, &hosts, absent), is_read)
     };
     ctx.short_work.run(build_status).await?
+}
+
+pub(super) fn parse_name(environment: &str) -> Result<Name, Status> {
+    environment
+        .parse::<Name>()
+        .map_err(|error| errors::invalid(Message::ending_in(&error, error.problem.hint())))
+}
+
+pub(super) fn check_declared(state: &State, name: &Name) -> Result<(), Status> {
+    if state.has_environment(name) {
+        return Ok(());
+    }
+    let is_restored = !state.ancestors().is_empty();
+    Err(wording::unknown_environment_error(name, is_restored))
 }
 
 /// Names the members that have no report and are down.
@@ -119,6 +130,7 @@ struct EnvironmentQuery<'a> {
     /// The keys of the variables.
     keys: KeyRange<'a>,
     state: &'a State,
+    forgotten: Forgotten,
     /// A host that is silent for longer counts as lost, so that the caller stops waiting for it. `None` means that no
     /// host ever does.
     lost_after: Option<Duration>,
@@ -182,13 +194,22 @@ impl EnvironmentQuery<'_> {
             incomplete: incompleteness_reason(has_overflowed, hosts.have_agents_had_time_to_report(began))
                 .into(),
             is_restored: !self.state.ancestors().is_empty(),
-            warnings: self.outdated_copy_warning().into_iter().collect(),
+            findings: self.outdated_copy_finding().into_iter().collect(),
             ..Default::default()
         };
 
+        // A container without a volume returns from a restart with its host name, but as another host.
+        let running = entries.iter().filter(|entry| is_reporting(entry));
+        let running_containers = BTreeSet::from_iter(running.map(|entry| &entry.report.container_name));
         for (host, machines) in &processes.by_host {
             for entry in machines {
-                self.add_host(host.name, entry, &mut status);
+                let report = &entry.report;
+                let has_returned = report.stopped
+                    && report.left_worker != 0
+                    && running_containers.contains(&report.container_name);
+                if !has_returned {
+                    self.add_host(host, entry, &mut status);
+                }
             }
         }
 
@@ -200,7 +221,7 @@ impl EnvironmentQuery<'_> {
             } else {
                 UnknownReason::NoReport
             };
-            let findings = vec![reason.into_finding(Machine::Host)];
+            let findings = vec![reason.into_finding(Machine::Host, /* has_joined */ true)];
             // A host without a report has been silent for as long as this member has accepted reports.
             let state = self.host_state_name(&findings, hosts.time_accepting_reports(began));
             status.hosts.push(pb::EnvironmentOnHost {
@@ -243,13 +264,13 @@ impl EnvironmentQuery<'_> {
         absent
     }
 
-    /// Returns a warning if secrets have changed since the last `cfgctl env export --outage-copy`.
-    fn outdated_copy_warning(&self) -> Option<pb::UsageFinding> {
+    /// Returns a finding if secrets have changed since the last `cfgctl env export --outage-copy`.
+    fn outdated_copy_finding(&self) -> Option<pb::UsageFinding> {
         let secrets = join_abbreviated(exported::outdated_secrets(self.state, &self.name));
         if secrets.is_empty() {
             return None;
         }
-        Some(wording::outdated_copy_warning(&self.name, &secrets))
+        Some(wording::outdated_copy_finding(&self.name, &secrets))
     }
 
     /// Returns the name of a host's state. A host that has been silent beyond the caller's limit is lost.
@@ -261,16 +282,16 @@ impl EnvironmentQuery<'_> {
     }
 
     /// Adds a host that has reported, unless the environment does not concern it.
-    fn add_host(&self, name: &str, entry: &ReceivedReport, status: &mut pb::EnvironmentStatus) {
+    fn add_host(&self, host: &HostKey<'_>, entry: &ReceivedReport, status: &mut pb::EnvironmentStatus) {
         let report = &entry.report;
         let facts = self.extract_facts(entry);
-        if facts.usage.is_none() && !self.may_read(entry.user.clone()) {
+        if self.forgotten.has_host(report) || (facts.usage.is_none() && !self.may_read(entry.user.clone())) {
             return;
         }
         // A container's programs end before its agent, so a container that has stopped has no old values.
         let is_container = report.container != 0;
         if report.stopped && is_container && !facts.has_failed_worker {
-            status.ended.extend(self.ended_container_warning(name, entry));
+            status.hosts.extend(self.ended_container(host.name, entry));
             return;
         }
 
@@ -294,33 +315,41 @@ impl EnvironmentQuery<'_> {
             Progress::Scanned(usage) => usage.current,
             _ => 0,
         };
-        let mut findings = self.progress_findings(progress, machine);
+        let mut findings = self.progress_findings(progress, machine, host.manual.is_none());
         let arriving = self.host_finding(Cause::Arriving).cause;
+        let unsaved = self.host_finding(Cause::Unsaved).cause;
         status.is_arriving |= findings.iter().any(|finding| finding.cause == arriving);
-        // The advice differs between a host and a container.
         for finding in &mut findings {
+            // The advice differs between a host and a container.
             finding.next_step = machine.adapt_hint(&finding.next_step);
+            if !facts.is_reporting && (facts.has_failed_worker || host.manual.is_some()) {
+                wording::advise_forgetting(finding, &self.name, "--host", host.name);
+            }
+            if report.cannot_save && finding.cause == unsaved {
+                finding.is_transient = false;
+            }
         }
 
-        let remarks = match facts.usage {
-            Some(usage) if is_fresh => &usage.remarks[..],
-            _ => &[],
+        let mut listed = pb::EnvironmentOnHost {
+            name: host.name.into(),
+            data_dir: report.data_dir.clone(),
+            container: report.container_name.clone(),
+            current,
+            findings,
+            ..Default::default()
         };
+        if let Some(usage) = facts.usage
+            && is_fresh
+        {
+            self.add_remarks(&mut listed, report, &usage.remarks, machine);
+        }
         let silence = if facts.is_reporting {
             Duration::ZERO
         } else {
             facts.silence
         };
-        status.hosts.push(pb::EnvironmentOnHost {
-            warnings: self.describe_remarks(remarks.iter().filter(|remark| is_warning(remark)), machine),
-            requests: self.describe_remarks(remarks.iter().filter(|remark| !is_warning(remark)), machine),
-            name: name.into(),
-            data_dir: report.data_dir.clone(),
-            container: report.container_name.clone(),
-            state: self.host_state_name(&findings, silence),
-            current,
-            findings,
-        });
+        listed.state = self.host_state_name(&listed.findings, silence);
+        status.hosts.push(listed);
     }
 
     fn extract_facts<'e>(&self, entry: &'e ReceivedReport) -> HostFacts<'e> {
@@ -382,9 +411,14 @@ impl EnvironmentQuery<'_> {
         Progress::Scanned(usage)
     }
 
-    fn progress_findings(&self, progress: Progress<'_>, machine: Machine) -> Vec<pb::UsageFinding> {
+    fn progress_findings(
+        &self,
+        progress: Progress<'_>,
+        machine: Machine,
+        has_joined: bool,
+    ) -> Vec<pb::UsageFinding> {
         match progress {
-            Progress::Unknown(reason) => vec![reason.into_finding(machine)],
+            Progress::Unknown(reason) => vec![reason.into_finding(machine, has_joined)],
             Progress::Arriving => vec![self.host_finding(Cause::Arriving)],
             Progress::UnseenProcesses => vec![self.host_finding(Cause::UnseenProcesses)],
             Progress::Scanned(usage) => {
@@ -401,28 +435,42 @@ impl EnvironmentQuery<'_> {
         describe_laggard(&self.name, &new_laggard(cause, ""))
     }
 
-    /// Turns a host's remarks into messages.
-    fn describe_remarks<'r>(
+    /// Puts the remarks of a host's report into words, and sorts them by their effect on its state.
+    fn add_remarks(
         &self,
-        remarks: impl Iterator<Item = &'r pb::Remark>,
+        host: &mut pb::EnvironmentOnHost,
+        report: &pb::HostReport,
+        remarks: &[pb::Remark],
         machine: Machine,
-    ) -> Vec<pb::UsageFinding> {
-        remarks
-            .filter_map(|remark| describe_remark(&self.name, remark))
-            .map(|finding| pb::UsageFinding {
-                next_step: machine.adapt_hint(&finding.next_step),
-                ..finding
-            })
-            .take(MAX_FINDINGS_PER_HOST)
-            .collect()
+    ) {
+        for remark in remarks.iter().take(MAX_FINDINGS_PER_HOST) {
+            if self.forgotten.has_workers(&host.name, report, remark) {
+                continue;
+            }
+            let Some(mut finding) = describe_remark(&self.name, remark) else {
+                continue;
+            };
+            finding.next_step = machine.adapt_hint(&finding.next_step);
+            if remark.kind() == RemarkKind::WorkerLeft && !finding.is_transient {
+                wording::advise_forgetting(&mut finding, &self.name, "--workers-on", &host.name);
+            }
+
+            if !finding.state.is_empty() {
+                host.findings.push(finding);
+            } else if is_warning(remark) {
+                host.warnings.push(finding);
+            } else {
+                host.requests.push(finding);
+            }
+        }
     }
 
-    /// Returns a warning about a container that has recently ended, because its worker failed, or exited in order to
-    /// restart with new values.
+    /// Lists a container that has recently ended, because its worker failed, or exited in order to restart with new
+    /// values.
     ///
-    /// The warning is needed because the container may stay down: Docker or Kubernetes keeps its restart delay even
-    /// after the values are corrected, and may not restart the container at all.
-    fn ended_container_warning(&self, name: &str, entry: &ReceivedReport) -> Option<pb::EnvironmentOnHost> {
+    /// The container may stay down: Docker or Kubernetes keeps its restart delay even after the values are corrected,
+    /// and may not restart the container at all.
+    fn ended_container(&self, name: &str, entry: &ReceivedReport) -> Option<pb::EnvironmentOnHost> {
         let report = &entry.report;
         let silence = entry.received.elapsed();
         let belongs_to_environment = |values| ValuesId::unpack(values).tag == self.tag;
@@ -432,12 +480,15 @@ impl EnvironmentQuery<'_> {
             return None;
         }
 
+        let mut finding = describe_ended_container(has_failed, silence);
+        wording::advise_forgetting(&mut finding, &self.name, "--host", name);
+        let findings = vec![finding];
         Some(pb::EnvironmentOnHost {
             name: name.into(),
             data_dir: report.data_dir.clone(),
             container: report.container_name.clone(),
-            state: state_of_host(&[]).into(),
-            warnings: vec![describe_ended_container(has_failed, silence)],
+            state: self.host_state_name(&findings, silence),
+            findings,
             ..Default::default()
         })
     }

@@ -8,6 +8,7 @@
 mod address;
 mod client_port;
 mod environment;
+mod forget;
 mod hosts;
 mod members;
 pub(super) mod probe;
@@ -98,6 +99,10 @@ impl StatusService {
         request: Request<pb::EnvironmentStatusRequest>,
     ) -> Reply<pb::EnvironmentStatus> {
         environment::environment_status(&self.ctx, &self.hosts, request).await
+    }
+
+    pub async fn forget(&self, request: Request<pb::ForgetRequest>) -> Reply<pb::ForgetResponse> {
+        forget::forget(&self.ctx, &self.hosts, request).await
     }
 
     /// Tells a joined host, which may not see the whole status, about its own faults.

@@ -15,7 +15,6 @@ use cfgstore_link_values::disk::{DiskCopy, PlainVariable, Purpose};
 use cfgstore_proto::etcdserverpb::RangeRequest;
 
 use crate::failure::{Failure, is_outage};
-use crate::steps::check;
 
 /// Reads and decrypts the environment, and returns it as a copy that is ready to be written.
 pub async fn read_copy(client: &Client, environment: &Name) -> Result<DiskCopy, Failure> {
@@ -64,16 +63,15 @@ pub async fn read_copy(client: &Client, environment: &Name) -> Result<DiskCopy, 
     Ok(copy)
 }
 
-/// Tells the store that the copy has been written, so that `env status` can say when its secrets are outdated. The copy
-/// works without this record, so a failure is only a warning.
-pub async fn record_export(client: &Client, environment: &Name, copy: &DiskCopy) {
+/// Tells the store that the copy has been written. Without that record, `env status` would miss its outdated secrets.
+pub async fn record_export(client: &Client, environment: &Name, copy: &DiskCopy) -> Result<(), Failure> {
     match client.note_exported_copy(environment, copy.revision).await {
-        // A denial gets no warning. Recording the export needs the permission to reveal secrets, which a user who
-        // exports an environment without secrets may well lack.
-        Err(error) if error.kind != ErrorKind::Denied => check::print(&[format!(
-            "the store has not noted this copy, so `cfgctl env status` cannot say when it is outdated: {error}"
-        )]),
-        _ => {}
+        // Recording the export needs the permission to reveal secrets, which a user who exports an environment without
+        // secrets may well lack.
+        Err(error) if error.kind != ErrorKind::Denied => Err(Failure::from(error).explained(
+            "the copy is written, but must be exported again, because the store has not noted it",
+        )),
+        _ => Ok(()),
     }
 }
 

@@ -62,11 +62,16 @@ impl UsageRecorder {
             },
         };
 
+        let role = if self.is_inherited_by_program {
+            Role::EnvRun
+        } else {
+            Role::WatchedRun
+        };
         self.running = Some(variables.clone());
         self.record = self
             .folder
             .as_ref()
-            .and_then(|folder| UsageRecord::new(folder, values, Role::EnvRun).ok());
+            .and_then(|folder| UsageRecord::new(folder, values, role).ok());
         if self.is_inherited_by_program
             && let Some(record) = &self.record
         {

@@ -10,7 +10,7 @@ use crate::failure::Failure;
 
 /// Why this host's overrides stay as they are.
 pub enum OverrideError<'a> {
-    /// With --when-current, the removal would change these variables.
+    /// The removal would change these variables.
     DiffersFromStore {
         names: String,
     },
@@ -34,14 +34,14 @@ impl From<OverrideError<'_>> for Failure {
         match error {
             OverrideError::DiffersFromStore { names } => Failure::unconfirmed(
                 cause!("the overrides stay, because the store has another value for {names}").hint(
-                    "store this host's values with `cfgctl env set`, or leave out --when-current to \
+                    "store this host's values with `cfgctl env set`, or add --force to \
                      return to the stored ones",
                 ),
             ),
             OverrideError::HostNotCurrent { cause } => Failure::unconfirmed(
                 cause!("the overrides stay, because this host is not current")
                     .because(cause)
-                    .hint("repeat this command once `sudo cfgctl doctor` finds no problem"),
+                    .hint("repeat this command once `sudo cfgctl doctor` finds no problem. With --force, the host returns to the values that it got last, even to a dropped password"),
             ),
             OverrideError::UnknownOverride { environment } => Failure::invalid(
                 cause!("nothing was removed, because one of these is not the name of an override")

@@ -19,7 +19,7 @@ export interface Hosts {
   incomplete: string;
 }
 
-type Trouble = Omit<UsageFinding, "processes">;
+type Trouble = Omit<UsageFinding, "processes" | "is_transient">;
 
 const DOCTOR = "if this lasts, run `sudo cfgctl doctor` there";
 const CONTAINER_LOG = "if this lasts, read the container's log";
@@ -35,7 +35,7 @@ function readerOf({ report, state }: KnownHost, revision = 0n): Host | undefined
   // A container's programs end before its agent.
   if (!report || state === "replaced" || (report.stopped && report.container)) return;
   const trouble = state === "updating" && report.revision < revision ? ARRIVING : TROUBLES[state];
-  const findings = trouble ? [{ ...trouble, next_step: report.container ? CONTAINER_LOG : trouble.next_step, processes: 0 }] : [];
+  const findings = trouble ? [{ ...trouble, next_step: report.container ? CONTAINER_LOG : trouble.next_step, processes: 0, is_transient: false }] : [];
   const { name, container_name: container, data_dir } = report;
   return { name, container, data_dir, state: trouble?.state ?? "current", findings, warnings: [], requests: [] };
 }
@@ -74,5 +74,8 @@ export async function loadHosts({ environment, keys, revision }: Subject, signal
     if (!known && isInTrouble) hosts.push(reader);
     else if (known && isCurrent(known)) Object.assign(known, { state: reader.state, findings: reader.findings });
   }
+  // A container can start from an exported copy, so an outdated one counts as a host.
+  if (linked.findings.length)
+    hosts.push({ name: "exported copy", container: "", data_dir: "", state: "outdated", findings: linked.findings, warnings: [], requests: [] });
   return { hosts, incomplete: linked.incomplete || (checked?.incomplete ?? "") };
 }

@@ -3,11 +3,12 @@
 //!
 //! The sentences about single processes are in [`cfgstore_link_values::wording`].
 
-use cfgstore_client::cause;
 use cfgstore_client::environment::Name;
+use cfgstore_client::{cause, shell_word};
 use cfgstore_join::pb::UsageFinding;
-use cfgstore_link_values::wording::{unknown_finding, warning_finding};
+use cfgstore_link_values::wording::{outdated_finding, unknown_finding};
 use cfgstore_os::Machine;
+use cfgstore_server_base::errors;
 use tonic::{Code, Status};
 
 /// Why it is not known whether a host has the stored values.
@@ -29,9 +30,20 @@ pub enum UnknownReason<'a> {
 
 impl UnknownReason<'_> {
     /// Returns the finding. The arguments of `unknown_finding` are a code for scripts, a message and the next step.
-    /// `machine.silent_host_hint()` is the advice on bringing a host or a container back.
-    pub fn into_finding(self, machine: Machine) -> UsageFinding {
-        match self {
+    /// `has_joined` says whether the host has joined with a token, so that `cfgctl cluster remove` applies to it.
+    pub fn into_finding(self, machine: Machine, has_joined: bool) -> UsageFinding {
+        let silent_host_hint = if has_joined {
+            machine.silent_host_hint()
+        } else {
+            "start cfgstored there"
+        };
+        let is_transient = matches!(
+            self,
+            UnknownReason::NoReportSinceRestore { .. }
+                | UnknownReason::Silent { .. }
+                | UnknownReason::Unreported
+        );
+        let finding = match self {
             UnknownReason::NoReportSinceRestore { name } => unknown_finding(
                 "silent",
                 "the cluster has not heard from it since the restore, so it may still serve its last values"
@@ -43,28 +55,32 @@ impl UnknownReason<'_> {
             UnknownReason::NoReport => unknown_finding(
                 "silent",
                 "no report of the host is known".into(),
-                machine.silent_host_hint(),
+                silent_host_hint,
             ),
             UnknownReason::WorkerFailed { secs_ago } => unknown_finding(
                 "failed_worker",
                 format!("its worker ended {secs_ago}s ago, soon after it had started with the stored values"),
-                "read the container's log, and correct the value. If the cause lay elsewhere and the container is gone, add --lost-after 30s",
+                "read the container's log, and correct the value",
             ),
             UnknownReason::Stopped { secs_ago } => unknown_finding(
                 "silent",
                 format!("its cfgstored stopped {secs_ago}s ago, and its sites keep their last values"),
-                machine.silent_host_hint(),
+                silent_host_hint,
             ),
             UnknownReason::Silent { secs } => unknown_finding(
                 "silent",
                 format!("the host has been silent for {secs}s"),
-                machine.silent_host_hint(),
+                silent_host_hint,
             ),
             UnknownReason::Unreported => unknown_finding(
                 "old_host",
                 "the host does not report its processes".into(),
                 "read the log of its cfgstored, unless it has just started",
             ),
+        };
+        UsageFinding {
+            is_transient,
+            ..finding
         }
     }
 }
@@ -85,13 +101,66 @@ pub fn unknown_environment_error(name: &Name, is_restored: bool) -> Status {
         .into_status(Code::NotFound)
 }
 
-/// Warns that some `secrets` have changed since the last `cfgctl env export --outage-copy`.
-pub fn outdated_copy_warning(environment: &Name, secrets: &str) -> UsageFinding {
+/// Says that some `secrets` have changed since the last `cfgctl env export --outage-copy`.
+pub fn outdated_copy_finding(environment: &Name, secrets: &str) -> UsageFinding {
     let message = format!(
         "the last exported copy is from before the change of {secrets}, so a container that starts from it gets old secrets"
     );
     let next_step = format!(
-        "run `cfgctl env export {environment} --outage-copy` again, and replace the file or Secret in CFGSTORE_OUTAGE_COPY, before you drop an old password"
+        "run `cfgctl env export {environment} --outage-copy` again, and replace the file or Secret in CFGSTORE_OUTAGE_COPY. If nothing uses the copy any more, run `cfgctl env forget {environment} --outage-copy`"
     );
-    warning_finding("outdated_copy", message, &next_step)
+    outdated_finding("outdated_copy", message, &next_step)
+}
+
+/// Adds the command that forgets a finding to its next step. `option` is the one that takes the host's name.
+pub fn advise_forgetting(finding: &mut UsageFinding, environment: &Name, option: &str, host: &str) {
+    let host = shell_word(host);
+    finding.next_step +=
+        &format!(". If it is gone for good, run `cfgctl env forget {environment} {option} {host}`");
+}
+
+/// Why `cfgctl env forget` forgets nothing.
+pub enum ForgetError<'a> {
+    NoSubject,
+    NoCopy { environment: &'a Name },
+    NoHost { environment: &'a Name, host: &'a str },
+    NoWorkers { environment: &'a Name, host: &'a str },
+    HostRuns { host: &'a str },
+    HostHasJoined { host: &'a str },
+    Contended,
+}
+
+impl From<ForgetError<'_>> for Status {
+    fn from(error: ForgetError<'_>) -> Status {
+        let see_status = |environment: &Name| format!("see `cfgctl env status {environment}`");
+        match error {
+            ForgetError::NoSubject => cause!("cfgstore: the request names nothing to forget")
+                .hint("set exported_copy, host or workers_on")
+                .into_status(Code::InvalidArgument),
+            ForgetError::NoCopy { environment } => {
+                cause!("cfgstore: no exported copy of {environment} is known")
+                    .hint(see_status(environment))
+                    .into_status(Code::NotFound)
+            }
+            ForgetError::NoHost { environment, host } => {
+                cause!("cfgstore: no host named {host:.128} has reported")
+                    .hint(see_status(environment))
+                    .into_status(Code::NotFound)
+            }
+            ForgetError::NoWorkers { environment, host } => {
+                cause!("cfgstore: no worker of {environment} is missing on {host:.128}")
+                    .hint(see_status(environment))
+                    .into_status(Code::NotFound)
+            }
+            ForgetError::HostRuns { host } => cause!("cfgstore: {host} has reported in the last seconds")
+                .hint("stop it first")
+                .into_status(Code::InvalidArgument),
+            ForgetError::HostHasJoined { host } => cause!("cfgstore: {host} is a part of the cluster")
+                .hint(format!(
+                    "if it is gone for good, run `cfgctl cluster remove {host}`"
+                ))
+                .into_status(Code::InvalidArgument),
+            ForgetError::Contended => errors::contention(cause!("other writes came first").hint("try again")),
+        }
+    }
 }

@@ -97,7 +97,7 @@ impl HostFault<'_> {
                 let names = if names.is_empty() { "variables" } else { &names };
                 let what = format!("an override outranks the stored {names} of {environment} on");
                 let remedy = format!(
-                    "once the store has the right values, run `sudo cfgctl env override {environment} --remove --when-current` there"
+                    "once the store has the right values, run `sudo cfgctl env override {environment} --remove` there"
                 );
                 Topic::Host.warning("override", with_hosts(&what), &remedy)
             }
