@@ -32,7 +32,7 @@ services:
   worker:
     <<: *application
     # The worker exits after a change of its variables, and the loop starts it with the new ones. A failure ends the loop.
-    # For queue:work, messenger:consume or Horizon, drop the loop, and add CFGSTORE_RESTART_WORKERS: "1" to the environment.
+    # For queue:work, messenger:consume or Horizon, drop the loop, because they restart by themselves.
     command: [sh, -ec, "while :; do php worker.php; done"]
 
   store:

@@ -6,7 +6,7 @@ use std::env;
 use std::error::Error;
 use std::process::Command;
 
-const C_FILES: [&str; 13] = [
+const C_FILES: [&str; 14] = [
     "c/caller.c",
     "c/config_cache.c",
     "c/encode.c",
@@ -20,6 +20,7 @@ const C_FILES: [&str; 13] = [
     "c/trace.c",
     "c/value.c",
     "c/virtual_folder.c",
+    "c/worker.c",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

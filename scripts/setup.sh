@@ -82,6 +82,7 @@ need_for() {
                 need socat:socat mmdebstrap:mmdebstrap lintian:lintian buildah:buildah bwrap:bubblewrap cgi-fcgi:libfcgi-bin curl:curl ;;
             test-boot) need_for mkfs && need qemu-system-x86_64:qemu-system-x86 mmdebstrap:mmdebstrap ;;
             test-platforms) need /usr/share/doc/busybox-static:busybox-static ;;
+            supervisor) need supervisord:supervisor ;;
             setcap) need setcap:libcap2-bin ;;
             php-debug) need pkg-config:pkg-config autoconf:autoconf automake:automake libtoolize:libtool ;;
             php-source) need pecl:php-pear make:make ;;

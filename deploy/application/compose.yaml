@@ -1,7 +1,7 @@
 # A Laravel application and its store on one machine (see docs/operate/docker.md#run-in-production-with-docker-compose). Add your web server and your database.
 x-application: &application
   # Your image, with the lines of docs/operate/docker.md#build-the-images.
-  # Give it no env_file, whose values would outrank the store in workers and commands.
+  # Give it no env_file, because workers and commands are refused once its values differ from the stored ones.
   image: shop
   user: www-data
   environment: &environment
@@ -28,7 +28,6 @@ services:
   worker:
     <<: *application
     command: [php, artisan, "queue:work"]
-    environment: {<<: *environment, CFGSTORE_RESTART_WORKERS: "1"}
 
   scheduler:
     <<: *application
@@ -36,8 +35,7 @@ services:
 
   migration:
     <<: *application
-    # The trap lets it finish within the grace period.
-    command: [sh, -c, "trap '' TERM QUIT INT; exec php artisan migrate --force"]
+    command: [php, artisan, migrate, --force]
     depends_on:
       store: {condition: service_started}
       # With a health check on your database, the migration waits until that accepts connections.

@@ -10,7 +10,7 @@ printf("working with the database %s\n", (string) getenv('DB_HOST'));
 /** @var Cfgstore\Change $change */
 foreach ($changes as $change) {
     // A process keeps its variables, so the loop in compose.yaml starts a new one.
-    // The queue workers of Laravel and Symfony exit without such code.
+    // The queue workers of Laravel and Symfony restart without such code.
     if (str_contains($change->key, '/env/')) {
         exit("a variable has changed, so the worker restarts\n");
     }

@@ -2,7 +2,6 @@
 #include "php.h"
 #include "SAPI.h"
 #include "ext/standard/info.h"
-#include <signal.h>
 
 /* Returns NULL if the function is missing or disabled. */
 zif_handler *cfg_function_handler(const char *name)
@@ -233,21 +232,6 @@ void cfg_phpinfo_without_variables(zend_execute_data *execute_data, zval *return
 		php_output_end();
 		RETVAL_TRUE;
 	}
-}
-
-/* The kernel cannot tell, because the engine installs a handler of its own. */
-bool cfg_handles_sigterm(void)
-{
-	zend_function *function = zend_hash_str_find_ptr(CG(function_table), ZEND_STRL("pcntl_signal_get_handler"));
-	if (!function) {
-		return false;
-	}
-	zval number, handler;
-	ZVAL_LONG(&number, SIGTERM);
-	zend_call_known_function(function, NULL, NULL, &handler, 1, &number, NULL);
-	bool is_callable = Z_TYPE(handler) >= IS_STRING;
-	zval_ptr_dtor(&handler);
-	return is_callable;
 }
 
 int cfg_exit_status(void)

@@ -22,8 +22,8 @@ spec:
         - name: migration
           image: registry.example.org/shop:TAG
           command: [cfgctl, entrypoint]
-          # The trap lets it finish within the grace period. It has no outage copy, which could name an old database.
-          args: [sh, -c, "trap '' TERM QUIT INT; exec php artisan migrate --force"]
+          # It has no outage copy, which could name an old database.
+          args: [php, artisan, migrate, --force]
           env:
             - {name: CFGSTORE_ENVIRONMENT, value: shop/prod}
             - {name: CFGSTORE_JOIN_TOKEN_FILE, value: /run/join/token}

@@ -33,8 +33,6 @@ spec:
             - {name: CFGSTORE_ENVIRONMENT, value: shop/prod}
             - {name: CFGSTORE_JOIN_TOKEN_FILE, value: /run/join/token}
             - {name: CFGSTORE_OUTAGE_COPY, value: /run/outage-copy/copy}
-            # The kubelet would delay each further restart after a change, by up to five minutes.
-            - {name: CFGSTORE_RESTART_WORKERS, value: "1"}
           startupProbe:
             exec: {command: [php, artisan, "db:monitor"]}
             periodSeconds: 3

@@ -96,8 +96,10 @@ static IS_COMPILER_WRAPPED: Mutex<bool> = Mutex::new(false);
 /// address into code that all pools share. So they are wrapped whatever the settings are. If only one pool loads the
 /// extension, the engine has started already, and they are not wrapped at all.
 pub fn startup() {
+    globals().env.worker.startup();
     globals().env.config_cache.startup();
     super::left_out::startup();
+    super::applied_edits::startup();
     inherited::startup();
     super::container::startup();
     globals().env.links.reload();

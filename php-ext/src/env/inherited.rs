@@ -10,6 +10,8 @@ use std::ffi::CString;
 use std::os::unix::ffi::OsStrExt;
 use std::sync::LazyLock;
 
+use cfgstore_link_values::container_variables::ContainerVariables;
+use cfgstore_links::dotenv::Values;
 use cfgstore_links::frameworks::laravel::DOTENV_NAMESPACE;
 use cfgstore_links::mark::{MARKER_VARIABLE, hash_variable};
 use cfgstore_links::process::{PARENT_LINK_VARIABLE, TOOL_SITE_VARIABLE};
@@ -30,7 +32,6 @@ pub fn startup() {
     if !is_cli_or_cli_server() {
         return;
     }
-    super::supervision::startup();
     let has_own_source = false;
     remove_inherited(has_own_source);
 
@@ -43,13 +44,22 @@ pub fn startup() {
     }
 }
 
-/// Returns the shell's value of a variable, which outranks the stored one. A web server has none.
-pub fn shell_override(name: &str) -> Option<String> {
+/// Returns the shell's value of a variable, which outranks the stored one. A web server has none, and a value with which
+/// the `container` was started does not count.
+pub fn shell_override(container: &ContainerVariables, name: &str) -> Option<String> {
     if is_cli_or_cli_server() {
-        STARTUP_ENV.shell_override(name)
+        container.own_value(&STARTUP_ENV, name)
     } else {
         None
     }
+}
+
+/// Fails if this is a command, and its `container` was started with other values than the `stored` ones.
+pub fn check_command(container: &ContainerVariables, stored: &Values) -> cfgstore_client::Result<()> {
+    if !is_cli_or_cli_server() {
+        return Ok(());
+    }
+    container.check_command(&STARTUP_ENV, stored)
 }
 
 /// Returns whether the web server's process has another value for a variable than the stored one. With threads it

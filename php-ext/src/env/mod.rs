@@ -11,11 +11,13 @@
 //! during startup would end the whole worker. And php-fpm's ping page, which runs no script, would count as a healthy
 //! request in a gradual release, which tries new values on some requests first.
 
+mod applied_edits;
 mod cache;
 mod children;
 mod config_cache;
 mod container;
 mod declared;
+mod edited_file;
 mod edits;
 mod expanded;
 mod facts;
@@ -27,6 +29,7 @@ mod linked;
 mod links;
 mod notes;
 mod opened;
+mod restart;
 mod run;
 mod succession;
 mod supervision;
@@ -85,6 +88,10 @@ pub struct Environment {
     command: RefCell<Option<Rc<PhpCommand>>>,
     /// The linked variables as the request got them, whatever it has set since.
     variable_set: RefCell<Option<Rc<declared::VariableSet>>>,
+    /// The same without the edits of the application's settings page.
+    stored_set: RefCell<Option<Rc<declared::VariableSet>>>,
+    /// Knows those edits.
+    applied_edits: applied_edits::EditCache,
     /// The host's links.
     links: links::HostLinks,
     /// Checks the settings files that a command opens.
@@ -99,7 +106,7 @@ pub struct Environment {
     notes: notes::Notes,
     /// Notices writes to dotenv files.
     edits: edits::EditTracker,
-    /// Stops a queue worker after a change.
+    /// Restarts a queue worker after a change.
     worker: worker::WorkerMonitor,
     /// The cache of the variables of `cfgstore.env`.
     document_cache: cache::DocumentCache,
@@ -175,12 +182,12 @@ impl Environment {
         self.has_fastcgi_setting.set(false);
         self.is_store_overridden.set(false);
 
-        // No script is left that a failure to log could stop.
-        let _ = self.edits.report_ignored_edits();
         self.edits.end_request();
         self.config_cache.folder.clear();
         if self.decision.take().is_some() {
             self.variable_set.take();
+            self.stored_set.take();
+            self.applied_edits.end_request();
             self.config_cache.end_request();
             self.usage.end_request();
         }

@@ -1,6 +1,6 @@
 //! Reports the stages of a queue worker's life: that it starts, works, has left for a change, or has failed.
 //!
-//! A worker exits when its variables change, and its supervisor should start a successor. The reports go into a
+//! When its variables change, a worker leaves, and its process starts again as its successor. The reports go into a
 //! [`WorkerStatus`], a note that passes from each worker to the next. From it, the host's status and a container's
 //! entrypoint learn whether a successor has come, and whether it works with the new values.
 //!
@@ -129,16 +129,15 @@ impl WorkerLifecycle {
         self.report_stage(Stage::Left);
     }
 
-    /// Reports the final stage when the worker exits.
-    pub fn report_exit(mut self) {
+    /// Reports the final stage when the worker exits. `was_stopped` says whether a stop has cancelled its restart.
+    pub fn report_exit(mut self, was_stopped: bool) {
         let status = sys::cfg_exit_status();
         let is_early = Duration::from_millis(boot_ms() - self.started_ms) < EARLY_EXIT_WINDOW;
         let has_finished = self.is_healthy && CLEAN_EXIT_CODES.contains(&status);
 
         let stage = match self.worker.stage {
-            // A successor may have removed the note already.
-            Stage::Left if !self.worker.is_below_entrypoint() => return,
-            // Write the stage again to update its time, which the entrypoint compares with the end of its command.
+            Stage::Left if was_stopped => Stage::Working,
+            // Write the stage again to update its time, because the successor is due only now.
             Stage::Left => Stage::Left,
             // An early exit is a failure if the worker has neither worked nor finished in good order, or if it has
             // crashed.

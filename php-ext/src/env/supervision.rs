@@ -1,7 +1,4 @@
-//! Finds out how a queue worker in a container was started, and warns if nothing would restart it.
-//!
-//! A worker exits after a change of its variables. That is fine if it is the container's command, or has a supervisor.
-//! But one that a start script has put into the background with `&` would be gone for good.
+//! Finds out how a queue worker in a container was started, which decides what its end means for the container.
 //!
 //! A script's shell makes each background command ignore SIGQUIT, so an ignored SIGQUIT reveals the `&`.
 
@@ -9,29 +6,13 @@ use std::fs::File;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
-use std::sync::LazyLock;
 
 use cfgstore_link_values::notes::Notes;
 use cfgstore_links::Role;
 use cfgstore_os::{is_signal_in_mask, parent_process, process_and_ancestors};
 use libc::SIGQUIT;
 
-use super::{left_out, wording};
-
-/// Whether this process was started with SIGQUIT ignored, as a script does for the commands that it starts with `&`.
-static IS_SIGQUIT_IGNORED: LazyLock<bool> = LazyLock::new(|| {
-    // SAFETY: zeros are a valid action, and without a new one the call only reads.
-    unsafe {
-        let mut action: libc::sigaction = std::mem::zeroed();
-        libc::sigaction(SIGQUIT, std::ptr::null(), &raw mut action);
-        action.sa_sigaction == libc::SIG_IGN
-    }
-});
-
-/// Records the action of SIGQUIT at module startup, because PHP replaces it before it runs any code.
-pub fn startup() {
-    LazyLock::force(&IS_SIGQUIT_IGNORED);
-}
+use super::{left_out, restart, wording};
 
 /// Where a worker is among the processes of a container.
 #[derive(Clone, Copy, Default)]
@@ -58,24 +39,13 @@ pub fn inspect_process_tree(role: Role) -> ProcessTreePosition {
         warn_in_container_log(&wording::worker_without_pcntl());
     }
 
-    // Nothing restarts a worker in two cases:
-    //
-    // - It runs under `docker exec`. Its parent is then outside of the container, and has the id 0.
-    // - It was started with `&` itself. If its parent ignores SIGQUIT too, the `&` was for that parent instead, which
-    //   is probably a loop that restarts the worker.
-    let parent = std::os::unix::process::parent_id();
-    let is_unsupervised =
-        parent == 0 || (*IS_SIGQUIT_IGNORED && !is_signal_in_mask(parent, "SigIgn:", SIGQUIT));
-    if is_unsupervised && role.picks_up_changes() {
-        warn_in_container_log(&wording::worker_without_supervisor());
-    }
-
     // The entrypoint gives its command a process group, and a supervisor gives each child another. So no supervisor is
     // in between if the leader of this group is the entrypoint's child.
     // SAFETY: the call has no arguments.
     let leader = unsafe { libc::getpgrp() }.cast_unsigned();
     // If the entrypoint ignores SIGQUIT too, the worker has only inherited that.
-    let is_in_background = *IS_SIGQUIT_IGNORED && !is_signal_in_mask(entrypoint, "SigIgn:", SIGQUIT);
+    let is_in_background =
+        restart::was_ignored_at_start(SIGQUIT) && !is_signal_in_mask(entrypoint, "SigIgn:", SIGQUIT);
     ProcessTreePosition {
         command: find_entrypoint_child(entrypoint),
         is_in_background,

@@ -62,7 +62,6 @@ unsafe extern "C" {
     pub fn cfg_frame_is(frame: *mut ExecuteData, name: *const c_char) -> bool;
     pub fn cfg_caller_is(frame: *mut ExecuteData, name: *const c_char) -> bool;
     pub fn cfg_phpinfo_without_variables(frame: *mut ExecuteData, result: *mut Zval);
-    pub safe fn cfg_handles_sigterm() -> bool;
     pub safe fn cfg_exit_status() -> c_int;
     pub safe fn cfg_main_ini_file() -> *const c_char;
     pub safe fn cfg_further_ini_files() -> *const c_char;

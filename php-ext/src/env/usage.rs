@@ -103,13 +103,14 @@ impl UsageReporter {
         let base_role = Role::of(command, &STARTUP_ENV);
         let effective = values_in_effect(linked_path, values);
 
-        // A worker stops by itself only with pcntl, and only if no outdated cache would give its successor old values.
+        // A worker restarts by itself only if no outdated cache would give its successor old values. Laravel's also
+        // needs pcntl.
         // SAFETY: the name is a C string.
         let has_pcntl = unsafe { !sys::cfg_function_handler(c"pcntl_signal".as_ptr()).is_null() };
         let has_outdated_cache = effective != values;
         let role = if has_outdated_cache {
             base_role
-        } else if has_pcntl {
+        } else if has_pcntl || base_role == Role::ManualRestartMessenger {
             base_role.with_auto_restart(&linked_path.link)
         } else if base_role.with_auto_restart(&linked_path.link) == Role::Worker {
             Role::WithoutPcntl
@@ -117,18 +118,10 @@ impl UsageReporter {
             base_role
         };
 
-        // Symfony's Messenger may lack the listeners through which it stops on SIGTERM. So it is recorded as a worker
-        // that stays, until `worker.rs` has seen that it handles the signal.
-        let is_sigterm_unverified = base_role == Role::ManualRestartMessenger && role == Role::Worker;
-        let recorded_role = if is_sigterm_unverified {
-            Role::ManualRestartMessenger
-        } else {
-            role
-        };
         self.create_record(
             &globals().registry.scope_of_default_store()?.store,
             effective,
-            recorded_role,
+            role,
         );
 
         // If this command may build the kept cache, remember that file's version. `end_command` sees from it whether
@@ -202,8 +195,7 @@ impl UsageReporter {
         if let Some(caching_command) = self.caching_command.take()
             && file_version(&caching_command.cache).ok() != caching_command.previous_version
         {
-            // Without the note, the cache counts as outdated.
-            let _ = kept_cache::write_fingerprint(&caching_command.cache, caching_command.values);
+            note_cached_values(&caching_command.cache, caching_command.values);
         }
     }
 }
@@ -242,9 +234,16 @@ pub fn record_if_kept_cache(linked_path: &LinkedPath, written: &Path, values: Va
     if let Some(cache) = kept_cache_path(linked_path)
         && is_same_file(&cache, written)
     {
-        // Without the note, the cache counts as outdated.
-        let _ = kept_cache::write_fingerprint(&cache, values.fingerprint);
+        note_cached_values(&cache, values.fingerprint);
     }
+}
+
+/// Notes that a kept cache was just built from the `stored` values, unless the edits of a settings page have replaced some.
+fn note_cached_values(cache: &Path, stored: Fingerprint) {
+    let has_edits = globals().env.applied_edits.is_any_applied();
+    let values = if has_edits { Fingerprint::UNKNOWN } else { stored };
+    // Without the note, the cache counts as outdated.
+    let _ = kept_cache::write_fingerprint(cache, values);
 }
 
 /// Returns the values with which the application really runs. A cache that its link keeps outranks the variables.

@@ -13,6 +13,7 @@ use cfgstore_link_values::wording::{OWN_CACHE_ADVICE, edit_advice};
 use cfgstore_links::{Link, SWITCH_VARIABLE, log_line};
 
 use super::Misconfiguration;
+use super::edited_file::Refusal;
 use super::worker::Reaction;
 
 impl Misconfiguration {
@@ -84,6 +85,52 @@ pub fn edit_overridden(link: &Link, file: &Path, names: &[&str]) -> String {
     log_line(&cause, &edit_advice(environment, &file.to_string_lossy()))
 }
 
+/// A web request has written a dotenv file in a way that cannot apply, so its write fails.
+pub fn edit_refused(link: &Link, file: &Path, refusal: &Refusal) -> String {
+    let environment = link.environment();
+    let in_store = format!(
+        "change it with `cfgctl env set {environment} NAME`, or leave it to the file with `cfgctl env unset {environment} NAME`"
+    );
+    let (reason, remedy) = match refusal {
+        Refusal::NotEditable(names) => (
+            format!(
+                "no edit changes a secret, APP_ENV or an overridden variable of {environment}: {}",
+                names.join(", ")
+            ),
+            in_store.as_str(),
+        ),
+        Refusal::Computed(names) => (
+            format!(
+                "these values run a command or refer to an unknown variable: {}",
+                names.join(", ")
+            ),
+            in_store.as_str(),
+        ),
+        Refusal::Protected(names) => (
+            format!(
+                "these variables of {environment} are protected: {}",
+                names.join(", ")
+            ),
+            "propose the change with `cfgctl env set --propose`",
+        ),
+        Refusal::UnknownProtection(error) => (
+            format!(
+                "the store does not say whether {environment} is protected: {}",
+                error.message
+            ),
+            "",
+        ),
+        Refusal::NotRecorded(error) => (
+            format!("the edit cannot be recorded in that file: {error}"),
+            "keep it writable for this user",
+        ),
+    };
+    log_line(
+        &format!("the write of {} is refused, because {reason}", file.display()),
+        remedy,
+    )
+}
+
 /// Laravel loads a configuration cache that its link does not know.
 pub fn unexpected_cache_loaded(link: &Link, file: &Path) -> String {
     let cause = format!(
@@ -124,7 +171,8 @@ pub fn older_cache_kept(dotenv: &Path, error: &CacheError) -> String {
 /// The variables of this long-running command have changed.
 pub fn variables_changed(link: &Link, reaction: Reaction) -> String {
     let outcome = match reaction {
-        Reaction::Exit => "stops, so that its supervisor starts it with the new ones",
+        Reaction::Restart => "restarts with the new ones",
+        Reaction::Exit => "stops, so that Horizon starts it with the new ones",
         Reaction::ContinueWithoutPcntl => {
             "keeps the old ones until you restart it, because its PHP lacks pcntl"
         }
@@ -146,12 +194,9 @@ pub fn worker_without_pcntl() -> String {
     )
 }
 
-/// A container's worker will exit after a change, and probably nothing will start it again.
-pub fn worker_without_supervisor() -> String {
-    warning(
-        "this worker exits after a change of its variables, but was started with & or `docker exec`",
-        "unless your script restarts it or ends with it, give it its own container with CFGSTORE_RESTART_WORKERS=1, or add no-restart to CFGSTORE_ENVIRONMENT",
-    )
+/// A worker has stopped for a change, and its command cannot be executed again.
+pub fn restart_failed(error: &io::Error) -> String {
+    log_line(&format!("this worker cannot restart: {error}"), "start it again")
 }
 
 fn warning(cause: &str, remedy: &str) -> String {

@@ -1,8 +1,8 @@
-//! Ends a queue worker between two jobs once its variables have changed, so that its supervisor starts it again.
+//! Chooses the moment between two jobs at which a queue worker restarts, once its variables have changed.
 //!
 //! The host's server may not signal another user's process, and a signal from outside would cut a job's `sleep()`
 //! short. So the process looks for a change itself, in the functions that the frameworks' loops call between jobs, and
-//! raises SIGTERM there. Any other long-running command only logs the change.
+//! stops the loop there. Any other long-running command only logs the change.
 //!
 //! Horizon is Laravel's manager of workers. Its master starts supervisors, and those start the workers.
 //!
@@ -13,6 +13,7 @@ use std::cell::{Cell, RefCell};
 use std::ffi::CStr;
 use std::hash::{BuildHasher, RandomState};
 use std::ops::RangeInclusive;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Once;
 use std::time::Duration;
@@ -32,11 +33,12 @@ use ext_php_rs::zend::ExecuteData;
 use super::declared::VariableSet;
 use super::facts::STARTUP_ENV;
 use super::hooks::OriginalFn;
+use super::restart::{self, Loop, MESSENGER_CLASS, Restart};
 use super::succession::{self, MIN_HEALTHY_UPTIME_MS, WorkerLifecycle};
 use super::sys::{self, Handler};
 use super::{left_out, wording};
 use crate::engine::sys::cfg_has_exception;
-use crate::engine::{protect, zval};
+use crate::engine::zval;
 use crate::failure::{Result, boundary};
 use crate::module::globals;
 use crate::read::now_ms;
@@ -51,8 +53,6 @@ const MAX_IDLE_WAIT_MS: u64 = 600_000;
 /// The limit for a call to the store during a check.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The classes that call [`HOOKED_FUNCTIONS`] only outside of a job, and stop in good order on SIGTERM.
-const LOOP_CLASSES: [&[&[u8]]; 2] = [&laravel::WORKER_LOOP_CLASSES, &symfony::WORKER_LOOP_CLASSES];
 /// The functions in which a command looks for a change. An idle loop calls one of the first two, and a busy one the
 /// others.
 const HOOKED_FUNCTIONS: [(&CStr, Handler); 4] = [
@@ -64,6 +64,11 @@ const HOOKED_FUNCTIONS: [(&CStr, Handler); 4] = [
 static ORIGINALS: [OriginalFn<Handler>; HOOKED_FUNCTIONS.len()] =
     [const { OriginalFn::new() }; HOOKED_FUNCTIONS.len()];
 
+/// A busy Messenger without its signal listeners calls none of those. But it reads the clock before each message, with
+/// `microtime()` or by creating a date.
+static MICROTIME: OriginalFn<Handler> = OriginalFn::new();
+static NEW_DATE: OriginalFn<Handler> = OriginalFn::new();
+
 /// The watch of a linked command over its variables. It stays empty in a web server.
 #[derive(Default)]
 pub struct WorkerMonitor {
@@ -71,6 +76,7 @@ pub struct WorkerMonitor {
     watch: Cell<Option<Box<ChangeWatch>>>,
     /// `None` if nobody expects a successor.
     lifecycle: RefCell<Option<WorkerLifecycle>>,
+    restart: Restart,
 }
 
 /// The state with which a command notices a change, and chooses the moment for its exit.
@@ -88,7 +94,7 @@ struct ChangeWatch {
     /// Whether the previous check has found a change. The worker exits only if the next one, after a random delay,
     /// agrees.
     was_outdated: bool,
-    /// Whether the command is known to run one of [`LOOP_CLASSES`]. Calls from other code are ignored then.
+    /// Whether the command is known to run a [`Loop`]. Calls from other code are ignored then.
     has_known_loop: bool,
     /// The command's role if it does not stop by itself.
     manual_role: Role,
@@ -96,9 +102,11 @@ struct ChangeWatch {
     /// Since when the command has been waiting for a good moment to exit.
     waiting_since_ms: Option<u64>,
     lacks_pcntl: bool,
-    /// Whether this is a Messenger worker that has not yet been seen to handle SIGTERM. Until then, its record says
-    /// that it does not stop by itself.
-    is_sigterm_unverified: bool,
+    script: PathBuf,
+    /// Whether the command retries Messenger's failed messages, which it must not do twice.
+    is_retry: bool,
+    /// Whether Messenger has got the listener of [`restart::add_last_listener`]. It then restarts only from there.
+    has_last_listener: bool,
 }
 
 /// The code that has called one of [`HOOKED_FUNCTIONS`].
@@ -109,12 +117,16 @@ struct Caller<'a> {
     activity: Option<Activity>,
     /// Whether the worker is about to give up, as after losing its database.
     is_quitting: bool,
+    /// Whether it is the listener of [`restart::add_last_listener`].
+    is_last_listener: bool,
 }
 
 /// A command's reaction to a change of its variables.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Reaction {
-    /// It exits in good order.
+    /// It stops in good order, and executes itself again.
+    Restart,
+    /// It exits in good order, because it is a worker of Horizon, which starts another.
     Exit,
     /// It keeps running, although it would stop if its PHP had the extension pcntl.
     ContinueWithoutPcntl,
@@ -123,6 +135,11 @@ pub enum Reaction {
 }
 
 impl WorkerMonitor {
+    /// Runs at module startup.
+    pub fn startup(&self) {
+        self.restart.startup();
+    }
+
     /// Starts to watch the variables that a command has just got.
     pub fn watch(
         &self,
@@ -136,6 +153,7 @@ impl WorkerMonitor {
             call_timeout: CALL_TIMEOUT,
             ..store.source().options().clone()
         };
+        let manual_role = Role::of(command, &STARTUP_ENV);
         self.watch.set(Some(Box::new(ChangeWatch {
             linked_path: linked_path.clone(),
             source: Source::with_options(options, Mode::NoThread)?,
@@ -144,12 +162,13 @@ impl WorkerMonitor {
             next_check_ms: now_ms() + RELOAD_INTERVAL_MS,
             was_outdated: false,
             has_known_loop: frameworks::picks_up_changes(command),
-            manual_role: Role::of(command, &STARTUP_ENV),
+            manual_role,
             started_ms: now_ms(),
             waiting_since_ms: None,
             lacks_pcntl: role == Role::WithoutPcntl,
-            is_sigterm_unverified: role == Role::Worker
-                && Role::of(command, &STARTUP_ENV) == Role::ManualRestartMessenger,
+            script: command.script.clone(),
+            is_retry: command.subcommand().starts_with("messenger:f"),
+            has_last_listener: false,
         })));
         self.lifecycle
             .replace(WorkerLifecycle::report_start(&linked_path.link, command, role));
@@ -160,21 +179,39 @@ impl WorkerMonitor {
                 // SAFETY: this happens once, and the name is a C string.
                 unsafe { original.wrap(sys::cfg_function_handler(name.as_ptr()), wrapper) };
             }
+            if manual_role == Role::ManualRestartMessenger || command.name() == symfony::CONSOLE_NAME {
+                // SAFETY: as above.
+                unsafe {
+                    MICROTIME.wrap(sys::cfg_function_handler(c"microtime".as_ptr()), microtime);
+                    NEW_DATE.wrap(
+                        restart::sys::cfg_constructor_handler(c"datetimeimmutable".as_ptr()),
+                        new_date,
+                    );
+                }
+            }
         });
+        if manual_role == Role::ManualRestartMessenger {
+            self.restart.keep_signals_until_loop();
+        }
         Ok(())
     }
 
     /// Reports how the worker has ended. This must precede the end of the process's record.
     #[cold]
     pub fn end_command(&self) {
+        let was_stopped = self.restart.end_command();
         if let Some(lifecycle) = self.lifecycle.take() {
-            lifecycle.report_exit();
+            lifecycle.report_exit(was_stopped);
         }
     }
 
     /// Runs after each call of one of [`HOOKED_FUNCTIONS`], and reacts to a change if this is a good moment.
     fn on_hooked_call(&self, caller: &Caller<'_>) -> Result {
-        let is_in_loop = LOOP_CLASSES.iter().any(|classes| classes.contains(&caller.class));
+        let worker_loop = Loop::of(caller.class);
+        let is_in_loop = worker_loop.is_some();
+        if is_in_loop {
+            self.restart.on_loop();
+        }
         self.report_activity(caller, is_in_loop);
 
         // The watch is put back unless this call handles a change.
@@ -183,23 +220,17 @@ impl WorkerMonitor {
         };
         watch.report_horizon_working(caller);
 
-        // Symfony's Messenger has now shown that it can stop in good order.
-        if watch.is_sigterm_unverified && is_in_loop && protect(|| sys::cfg_handles_sigterm())? {
-            watch.is_sigterm_unverified = false;
-            globals()
-                .env
-                .usage
-                .with_record(|record| record.relock_as(Role::Worker));
-        }
-
         // In a command with a known loop, a call from other code comes from a job, which must not be disturbed.
         watch.has_known_loop |= is_in_loop;
         let is_in_job = watch.has_known_loop && !is_in_loop;
-        if is_in_job || !watch.poll_for_change() || watch.postpones_exit(caller) {
+        let is_due = !is_in_job
+            && watch.is_end_of_round(caller)
+            && watch.poll_for_change()
+            && !watch.postpones_exit(caller);
+        if !is_due || !self.react_to_change(&mut watch, worker_loop)? {
             self.watch.set(Some(watch));
-            return Ok(());
         }
-        self.react_to_change(&watch, is_in_loop)
+        Ok(())
     }
 
     /// Tells the host's status whether the worker is paused or in a job, and that it is alive.
@@ -218,35 +249,67 @@ impl WorkerMonitor {
         }
     }
 
-    /// Logs the change, and stops the worker if it can stop in good order.
-    fn react_to_change(&self, watch: &ChangeWatch, is_in_loop: bool) -> Result {
-        let can_stop = is_in_loop
-            && !watch.linked_path.link.has_option(NO_RESTART)
-            && protect(|| sys::cfg_handles_sigterm())?;
-        let reaction = if can_stop {
-            Reaction::Exit
-        } else if watch.lacks_pcntl {
-            Reaction::ContinueWithoutPcntl
-        } else {
-            Reaction::Continue
-        };
-        left_out::log_error(wording::variables_changed(&watch.linked_path.link, reaction))?;
-
-        if reaction != Reaction::Exit {
+    /// Logs the change, and stops the worker if it can come back. Returns false if that must be tried again later.
+    fn react_to_change(&self, watch: &mut ChangeWatch, worker_loop: Option<Loop>) -> Result<bool> {
+        let reaction = watch.choose_reaction(worker_loop)?;
+        let message = wording::variables_changed(&watch.linked_path.link, reaction);
+        let (Some(worker_loop), Reaction::Restart | Reaction::Exit) = (worker_loop, reaction) else {
             watch.mark_as_needing_restart();
-            return Ok(());
+            left_out::log_error(message)?;
+            return Ok(true);
+        };
+
+        if worker_loop == Loop::Messenger && !watch.has_last_listener && restart::add_last_listener()? {
+            watch.has_last_listener = true;
+            watch.next_check_ms = 0;
+            return Ok(false);
+        }
+        if reaction == Reaction::Restart && !self.restart.prepare(worker_loop)? {
+            return Ok(false);
         }
 
+        left_out::log_error(message)?;
         if let Some(lifecycle) = self.lifecycle.borrow_mut().as_mut() {
             lifecycle.report_exit_for_change(&watch.linked_path);
         }
-        // SAFETY: pcntl's handler only queues the signal.
-        unsafe { libc::raise(libc::SIGTERM) };
-        Ok(())
+        worker_loop.stop()?;
+        Ok(true)
     }
 }
 
 impl ChangeWatch {
+    fn choose_reaction(&self, worker_loop: Option<Loop>) -> Result<Reaction> {
+        if self.lacks_pcntl {
+            return Ok(Reaction::ContinueWithoutPcntl);
+        }
+        let Some(worker_loop) = worker_loop else {
+            return Ok(Reaction::Continue);
+        };
+        if self.linked_path.link.has_option(NO_RESTART) || !worker_loop.can_stop()? {
+            return Ok(Reaction::Continue);
+        }
+        if self.is_part_of_horizon() && worker_loop == Loop::Laravel {
+            return Ok(Reaction::Exit);
+        }
+
+        // A command that runs a worker among other things, as `schedule:run` may, would do those things twice.
+        let is_only_a_worker =
+            self.manual_role.is_queue_worker() || (restart::is_in_outermost_command() && !self.is_retry);
+        if is_only_a_worker && self.script.is_file() && Restart::is_possible() {
+            Ok(Reaction::Restart)
+        } else {
+            Ok(Reaction::Continue)
+        }
+    }
+
+    /// Returns whether the loop would end without a further job if it were stopped now. Only then is its progress final.
+    fn is_end_of_round(&self, caller: &Caller<'_>) -> bool {
+        if self.has_last_listener {
+            return caller.is_last_listener;
+        }
+        !matches!(caller.activity, Some(Activity::JobSince(_)))
+    }
+
     /// Lets a worker of Horizon confirm that the values work. The master cannot, because it needs no database.
     fn report_horizon_working(&self, caller: &Caller<'_>) {
         let is_worker_of_horizon = self.is_part_of_horizon() && caller.class == laravel::QUEUE_WORKER_CLASS;
@@ -373,7 +436,7 @@ impl ChangeWatch {
         let basis = self.source.choose_copy(&name)?;
         let overrides = self.source.overrides(&name)?;
         let current_digest = basis.digest(&name, self.is_canary)? ^ overrides.digest();
-        if current_digest == self.digest {
+        if current_digest == self.digest && !globals().env.applied_edits.has_changed() {
             return Ok(false);
         }
 
@@ -390,19 +453,57 @@ fn boot_secs() -> u32 {
     (boot_ms() / 1_000) as u32
 }
 
-/// Wraps one of [`HOOKED_FUNCTIONS`]. After the original, it finds out from the call stack what the worker is doing.
+/// Wraps one of [`HOOKED_FUNCTIONS`].
 unsafe extern "C" fn call_and_check<const INDEX: usize>(frame: *mut ExecuteData, result: *mut Zval) {
-    // SAFETY: the arguments are the engine's, and the name of a running class is null or a string.
+    // SAFETY: the arguments are the engine's.
     unsafe {
         ORIGINALS[INDEX].get()(frame, result);
+        check(frame, calling_class(frame));
+    }
+}
 
-        // Symfony's loop sleeps through a clock, so the caller is the first class outside of that.
-        let mut callers =
-            (1..).map_while(|depth| sys::cfg_calling_class(frame, depth).as_ref().map(zval::bytes));
-        let class = callers
-            .find(|class| !class.starts_with(symfony::CLOCK_NAMESPACE))
-            .unwrap_or_default();
+unsafe extern "C" fn microtime(frame: *mut ExecuteData, result: *mut Zval) {
+    // SAFETY: the arguments are the engine's.
+    unsafe { read_clock(&MICROTIME, frame, result) }
+}
 
+unsafe extern "C" fn new_date(frame: *mut ExecuteData, result: *mut Zval) {
+    // SAFETY: the arguments are the engine's.
+    unsafe { read_clock(&NEW_DATE, frame, result) }
+}
+
+/// # Safety
+/// Only the wrapper of `original` may call this, with its own arguments.
+unsafe fn read_clock(original: &OriginalFn<Handler>, frame: *mut ExecuteData, result: *mut Zval) {
+    // SAFETY: the caller guarantees all arguments.
+    unsafe {
+        original.get()(frame, result);
+        if calling_class(frame) == MESSENGER_CLASS {
+            check(frame, MESSENGER_CLASS);
+        }
+    }
+}
+
+/// Returns the class of a function's caller. Symfony's loop sleeps through a clock, so it is the first outside of that.
+///
+/// # Safety
+/// `frame` must be running.
+unsafe fn calling_class<'a>(frame: *mut ExecuteData) -> &'a [u8] {
+    // SAFETY: the name of a running class is null or a string.
+    let mut callers =
+        (1..).map_while(|depth| unsafe { sys::cfg_calling_class(frame, depth).as_ref() }.map(zval::bytes));
+    callers
+        .find(|class| !class.starts_with(symfony::CLOCK_NAMESPACE))
+        .unwrap_or_default()
+}
+
+/// Finds out from the call stack what the worker is doing, and lets it look for a change.
+///
+/// # Safety
+/// `frame` must be that of a hooked function, which `class` has called.
+unsafe fn check(frame: *mut ExecuteData, class: &[u8]) {
+    // SAFETY: the caller guarantees the frame, and all names are C strings.
+    unsafe {
         let activity = match laravel::PAUSE_PROPERTIES
             .iter()
             .find(|(pausing_class, ..)| *pausing_class == class)
@@ -429,12 +530,15 @@ unsafe extern "C" fn call_and_check<const INDEX: usize>(frame: *mut ExecuteData,
                 .iter()
                 .any(|name| sys::cfg_caller_has(frame, name.as_ptr(), true));
 
+        let is_last_listener = restart::sys::cfg_caller_is_own_code(frame);
+
         if !cfg_has_exception() {
             boundary(|| {
                 globals().env.worker.on_hooked_call(&Caller {
                     class,
                     activity,
                     is_quitting,
+                    is_last_listener,
                 })
             });
         }

@@ -6,7 +6,7 @@ from features.environments.keys import PROD
 from harness import PATIENCE_SECS, eventually
 
 DAEMON = "<?php echo 'ready'; sleep(3600);"
-# As `artisan queue:work`, it stops after a change.
+# As `artisan queue:work`, it restarts after a change.
 WORKER = """<?php namespace Illuminate\\Queue;
 class Worker { function run() { echo 'ready'; while (true) { usleep(20_000); } } }
 pcntl_async_signals(true); pcntl_signal(SIGTERM, fn () => exit);

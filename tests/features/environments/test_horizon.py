@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from features.environments.status import start
 from features.environments.test_links import Site
-from harness import PATIENCE_SECS, eventually
+from harness import eventually
 
 LONG_JOB_SECS = 2
 
@@ -21,12 +21,17 @@ def site(world):
 
 
 def change_twice(site):
-    """An ordinary worker stops after each change, so the others have had their occasion."""
-    for host in "db2", "db3":
-        worker = site.world.spawn("php", site.dir / "artisan", "queue:work", env=site.host.env())
-        eventually(worker.log)
+    """An ordinary worker restarts after each change, so the others have had their occasion."""
+    worker = start(site, "php artisan queue:work")
+    for count, host in enumerate(["db2", "db3"], start=2):
         site.set(f"HOST={host}")
-        assert worker.wait(PATIENCE_SECS) == 0
+        until_started(worker, count)
+    worker.terminate()
+
+
+def until_started(process, count):
+    eventually(lambda: process.log().count("ready") >= count)
+    assert process.poll() is None
 
 
 @pytest.mark.parametrize("paused", ["queue:work", "horizon", "horizon:supervisor"])
@@ -37,7 +42,7 @@ def test_a_pause_outlasts_a_change(site, paused):
     change_twice(site)
     assert f"(process {process}) is paused" in site.host.ctl("env", "links") and top.poll() is None
     os.kill(process, signal.SIGCONT)
-    assert top.wait(PATIENCE_SECS) == 0
+    until_started(top, 2)
 
 
 def test_horizon_restarts_after_its_long_job(site):
@@ -47,4 +52,4 @@ def test_horizon_restarts_after_its_long_job(site):
     change_twice(site)
     assert "once no long job runs" in site.host.ctl("env", "links") and master.poll() is None
     job.unlink()
-    assert master.wait(PATIENCE_SECS) == 0
+    until_started(master, 2)

@@ -92,7 +92,7 @@ class Journey:
             self.change_user(self.a, "shop2", "--wait")
             shop.check(report("shop2"))
             assert finish_job() == report("shop1")
-            eventually(lambda: "restarted" in shop.logs(), "the worker's restart")
+            eventually(lambda: "restarts with the new ones" in shop.logs(), "the worker's restart")
             eventually(lambda: reports[-1] == report("shop2"), "the end of the requests with the old password")
             self.database.query("DROP USER shop1")
             assert shop.start_job()() == report("shop2")

@@ -395,7 +395,7 @@ $worker->run(['sleep' => 20_000]);"""
 
 
 @pytest.mark.fetches(*FETCH)
-def test_only_a_known_worker_that_handles_the_signal_is_stopped(site):
+def test_only_a_known_worker_restarts(site):
     script = site.linked().write("bin/console", WORKER % LIBRARIES)
     lines = [[script, it] for it in ("messenger:consume", "daemon", "unprepared")]
     lines.append([f"-dcfgstore.environment={ENV} no-restart", *lines[0]])
@@ -404,18 +404,18 @@ def test_only_a_known_worker_that_handles_the_signal_is_stopped(site):
     listing = site.host.ctl("env", "links")
     assert f"daemon (process {others[0].pid})" in listing and "messenger" not in listing
     site.set("HOST=db2")
-    assert worker.wait(harness.PATIENCE_SECS) == 0
+    eventually(lambda: worker.log().count("ready") == 2)
     eventually(lambda: all("keeps the old ones" in it.log() for it in others))
     assert [it.poll() for it in others] == [None] * 3
 
 
 @pytest.mark.fetches(*FETCH)
-def test_a_worker_with_a_withdrawn_candidate_is_stopped(site):
+def test_a_worker_with_a_withdrawn_candidate_restarts(site):
     script, release = site.linked().write("bin/console", WORKER % LIBRARIES), site.release(["set", ENV, "HOST=db2"])
     worker = site.world.spawn("php", "-dcfgstore.release=canary", script, "messenger:consume", env=site.host.env())
     eventually(lambda: "ready" in worker.log())
     site.host.call("releases/withdraw", release)
-    assert worker.wait(harness.PATIENCE_SECS) == 0
+    eventually(lambda: worker.log().count("ready") == 2)
 
 
 def test_link_refuses_what_would_break_the_application(site):

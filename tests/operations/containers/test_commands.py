@@ -14,7 +14,6 @@ from operations.containers.containers import ENTRYPOINT, PHP, WWW_DATA, Containe
 from operations.containers.test_entrypoint import IDLE, READ, TIMEOUT, TOKEN, job, shop, start
 
 pytestmark = pytest.mark.root
-RESTART = {"CFGSTORE_RESTART_WORKERS": "1"}
 ARTISAN = r"""<?php namespace Illuminate\Queue;
 class Worker {
     function run() {
@@ -43,28 +42,24 @@ def member(world):
 
 
 def test_only_a_worker_that_has_left_for_a_change_starts_again(world, member):
-    def begin(script, env):
+    def begin(script, **env):
         return start(world, "sh", "-c", script, env=member.settings | env).until("working with Shop")
 
-    restarted = begin(f'echo "script with $TITLE"; sleep 3600 & {WORKER}; exit', RESTART)
-    released, crashing = begin(f"exec {WORKER}", {}), begin(f"exec {WORKER}", RESTART | {"STATUS": "7"})
-    background = begin(f"{WORKER} & exec sleep infinity", RESTART)
-    looping = begin(f"while :; do {WORKER}; done & exec sleep infinity", RESTART)
-    assert ["started with &" in it.log() for it in (restarted, background, looping)] == [False, True, False]
+    restarted, crashing = begin(f"exec {WORKER}"), begin(f"exec {WORKER}", STATUS="7")
+    background = begin(f"{WORKER} & exec sleep infinity")
     member.ctl("env", "set", "shop/prod", "TITLE=New")
-    assert "script with New" in restarted.until("working with New").log()
-    assert restarted.exec("pidof", "sleep").strip().isdigit()
-    assert (released.wait(), crashing.wait()) == (0, 7) and "CFGSTORE_RESTART_WORKERS=1" in released.log()
-    restarted.exec("sh", "-c", "kill $(pidof php)", check=False)
+    background.until("working with New")
+    assert crashing.wait() == 7
+    restarted.until("working with New").exec("sh", "-c", "kill $(pidof php)", check=False)
     assert restarted.wait() == 0
 
 
 def test_the_status_knows_a_failed_start_from_a_finished_run(world, member):
-    env, status = member.settings | RESTART, ("env", "status", "shop/prod")
+    env, status = member.settings, ("env", "status", "shop/prod")
     app_file(world, "artisan", "<?php ")
     job(world, *WORKER.split(), "--stop-when-empty", env=env)
     job(world, "true", env=env)
-    job(world, "false", env=member.settings, code=1)
+    job(world, "false", env=env, code=1)
     eventually(lambda: "no running host links it" in member.try_ctl(*status).stderr)
     job(world, "sh", "-c", f"false && exec {WORKER}", env=env, code=1)
     job(world, *WORKER.split(), env=env | {"APP_ENV": "staging"}, code=2)
@@ -76,7 +71,7 @@ def test_the_status_knows_a_failed_start_from_a_finished_run(world, member):
 def test_a_worker_that_sleeps_after_a_refused_login_has_failed(world, member, flag):
     loop = f"class Worker {{ public ${flag} = true; function run() {{ sleep(4); }} }}"
     app_file(world, "artisan", rf"<?php namespace Illuminate\Queue; {loop} (new Worker)->run();")
-    job(world, *WORKER.split(), env=member.settings | RESTART)
+    job(world, *WORKER.split(), env=member.settings)
     eventually(lambda: "its worker ended" in member.try_ctl("env", "status", "shop/prod").stdout)
 
 
@@ -85,7 +80,7 @@ def test_horizon_is_current_only_once_one_of_its_workers_lasts(world, member):
     horizon = horizon.replace('echo "ready', 'getenv("TITLE") === "Shop" && exit("refused"); echo "ready')
     horizon = horizon.replace("[PHP_BINARY, ", f"[...{list(PHP)}, ").replace("file_put_contents", "// ")
     app_file(world, "artisan", horizon)
-    start(world, *PHP, "artisan", "horizon", env=member.settings | RESTART).until("refused")
+    start(world, *PHP, "artisan", "horizon", env=member.settings).until("refused")
     status = ("env", "status", "shop/prod", "--wait")
     assert member.try_ctl(*status, "--wait-timeout", "35s").returncode != 0
     eventually(lambda: "its worker is starting" in member.try_ctl(*status[:-1]).stdout)
@@ -102,7 +97,7 @@ def test_the_status_names_a_container_that_has_the_identity_of_another(world, me
 
 
 def test_a_stop_while_the_worker_leaves_ends_the_container(world, member):
-    container = start(world, *WORKER.split(), env=member.settings | RESTART).until("working with Shop")
+    container = start(world, *WORKER.split(), env=member.settings).until("working with Shop")
     app_file(world, "hold", "")
     member.ctl("env", "set", "shop/prod", "TITLE=New")
     os.kill(container.until("holding").pid, signal.SIGTERM)
@@ -115,10 +110,10 @@ def test_a_stopping_scheduler_starts_no_further_task(world, member):
 
 
 def test_sigwinch_stops_a_command_with_a_handler_only_in_apaches_image(world, member):
-    migration = *PHP, "artisan", "migrate"
-    apaches = start(world, *migration, env=member.settings | {"APACHE_CONFDIR": "/etc/apache2"}).until("working")
+    command = *PHP, "artisan", "shop:import"
+    apaches = start(world, *command, env=member.settings | {"APACHE_CONFDIR": "/etc/apache2"}).until("working")
     assert apaches.stop(signal.SIGWINCH) == 0 and "SIGTERM for SIGWINCH" in apaches.log()
-    other = start(world, *migration, env=member.settings).until("working")
+    other = start(world, *command, env=member.settings).until("working")
     for count in 1, 2:
         os.kill(other.pid, signal.SIGWINCH)
         os.kill(other.pid, signal.SIGUSR1)

@@ -38,9 +38,9 @@ def test_a_file_has_the_values_of_compose_or_is_refused_with_its_line(world):
     assert len(expected) > len(odd)
 
 
-@pytest.mark.parametrize(("file", "restarts"), [("compose.yaml", None), ("deploy/application/compose.yaml", "1")])
-def test_compose_accepts_the_recipe(file, restarts):
-    assert config("-f", ROOT / file)["worker"]["environment"].get("CFGSTORE_RESTART_WORKERS") == restarts
+@pytest.mark.parametrize(("file", "program"), [("compose.yaml", "sh"), ("deploy/application/compose.yaml", "php")])
+def test_compose_accepts_the_recipe(file, program):
+    assert config("-f", ROOT / file)["worker"]["command"][0] == program
 
 
 @pytest.mark.parametrize("service", ["{env_file: .env}", "{env_file: [{path: ./.env}]}", "{<<: *common}"])

@@ -4,12 +4,10 @@ import itertools
 import json
 import os
 import re
-import shlex
 
 import pytest
-import yaml
 from guides.pages import blocks, section, text_of
-from harness import ROOT, run
+from harness import run
 from operations.join.joining import create
 
 # Where each list of steps is, followed by its commands for Compose and for Kubernetes.
@@ -75,12 +73,6 @@ def test_the_restore_on_compose_passes_only_the_id_of_its_token(world):
     run("bash", "-ec", 'ctl() { echo "$*" >>calls; }\n' + block, cwd=world.dir)
     assert (world.dir / "calls").read_text() == f"token extend {extended['id']} --ttl 365d\n"
     assert (world.dir / "secrets/token").read_text() == token
-
-
-def test_the_first_migration_has_the_trap_of_the_compose_file():
-    services = yaml.safe_load((ROOT / "deploy/application/compose.yaml").read_text())["services"]
-    (line,) = (it for it in section("docs/operate/docker.md", "Join a cluster")[0].splitlines() if "migrate" in it)
-    assert shlex.split(line.removesuffix("&&"))[-3:] == services["migration"]["command"]
 
 
 def imported(world, commands):

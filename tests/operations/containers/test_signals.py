@@ -40,10 +40,10 @@ TABLE = {
     "background task": ("task", ["env", "IN_BACKGROUND=1", *SERVICES["scheduler"]["command"]], [], []),
     "task of a CronJob": ("task", ["php", "artisan", "schedule:run"], [], []),
     "migration": ("migration", SERVICES["migration"]["command"], [], []),
-    "migration without the trap": ("migration", MIGRATE, [], STOPS),
+    "migration behind tini": ("migration", [*TINI, *MIGRATE], [], []),
 }
 # In these rows, only the entrypoint lets the work finish.
-LOST_WITHOUT_US = {"task behind tini", "job of a listener behind su"}
+LOST_WITHOUT_US = {"task behind tini", "migration behind tini", "job of a listener behind su"}
 # CI tries each kind of work in the recipe's way, and `make test-containers` the other ways too.
 WORK = {row[0] for row in TABLE.values()}
 

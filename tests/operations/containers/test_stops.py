@@ -44,6 +44,8 @@ def test_a_job_without_a_handler_finishes(world, member):
         [*SU, LISTEN],
         ["sh", "-c", f"{LISTEN}; exit"],
         ["sh", "-c", f"while :; do {once}; done"],
+        [*PHP, "artisan", "migrate", "--force"],
+        ["sh", "-c", f"{' '.join(PHP)} artisan doctrine:migrations:migrate && {LISTEN}"],
     ]
     every = [start(world, *line, env=member.settings) for line in lines]
     impatient = start(world, *lines[1], env=member.settings)

@@ -1,4 +1,4 @@
-"""Queue workers behind wrappers and supervisors, which the entrypoint knows only by their notes."""
+"""Queue workers behind wrappers and supervisors."""
 
 import shlex
 
@@ -7,8 +7,8 @@ import yaml
 from harness import ROOT, eventually
 
 from operations.containers.containers import APP, PHP, app_file
-from operations.containers.test_commands import ARTISAN, RESTART, WORKER
-from operations.containers.test_entrypoint import job, shop, start
+from operations.containers.test_commands import ARTISAN, WORKER
+from operations.containers.test_entrypoint import shop, start
 
 pytestmark = pytest.mark.root
 WRAPPED = {
@@ -27,54 +27,28 @@ def member(world):
 
 
 def test_a_worker_that_has_left_starts_again_whatever_wraps_it(world, member):
-    every = [start(world, *line, env=member.settings | RESTART) for line in WRAPPED.values()]
-    crashing = start(world, *WRAPPED["tini"], env=member.settings | RESTART | {"STATUS": "7"})
-    released = start(world, *WRAPPED["su"], env=member.settings)
-    for container in *every, crashing, released:
+    every = [start(world, *line, env=member.settings) for line in WRAPPED.values()]
+    for container in every:
         container.until("working with Shop")
 
     member.ctl("env", "set", "shop/prod", "TITLE=New")
     for container in every:
         container.until("working with New")
-    assert (crashing.wait(), released.wait()) == (7, 0)
-    assert "set CFGSTORE_RESTART_WORKERS=1" in released.log()
 
     for container in every:
         container.exec("sh", "-c", "kill $(pidof php)", check=False)
     assert [container.wait() for container in every] == [0] * len(every)
 
 
-def test_a_command_that_outlives_the_worker_ends_the_container(world, member):
-    rest = "until [ -e over ]; do sleep 0.1; done"
-    scripts = {
-        f"({WORKER}; sleep 3; echo gone) & {rest}": "gone",
-        f"setsid -f sh -c '{WORKER}; echo gone'; {rest}": "gone",
-        f"setsid -w {WORKER}; sleep 30; echo gone; {rest}": "gone",
-        f"{WORKER}; setsid -w {WORKER}": "working with New",
-    }
-    every = [start(world, "sh", "-c", script, env=member.settings | RESTART) for script in scripts]
-    for container in every:
-        container.until("working with Shop")
-
-    member.ctl("env", "set", "shop/prod", "TITLE=New")
-    for container, text in zip(every, scripts.values(), strict=True):
-        container.until(text)
-    app_file(world, "over", "")
-    every[-1].exec("sh", "-c", "kill $(pidof php)", check=False)
-    assert [container.wait() for container in every] == [0] * len(every)
-
-
 def test_a_worker_starts_again_while_somebody_locks_the_notes(world, member):
     script = f"exec 3</dev/shm/cfgstore.container.$(stat -Lc %i /proc/self/ns/mnt)/notes.1; flock 3; exec {WORKER}"
-    container = start(world, "sh", "-ec", script, env=member.settings | RESTART).until("working with Shop")
+    container = start(world, "sh", "-ec", script, env=member.settings).until("working with Shop")
 
     member.ctl("env", "set", "shop/prod", "TITLE=New")
     container.until("working with New")
 
 
-def test_the_demo_restarts_its_own_worker_which_the_option_would_not(world, member):
-    assert "despite CFGSTORE_RESTART_WORKERS" in job(world, *PHP, "-r", ";", env=member.settings | RESTART)
-
+def test_the_demo_restarts_its_own_worker(world, member):
     app_file(world, "worker.php", (ROOT / "examples/shop/worker.php").read_text())
     *shell, script = yaml.safe_load((ROOT / "compose.yaml").read_text())["services"]["worker"]["command"]
     script = script.replace("php worker.php", shlex.join([*PHP, f"{APP}/worker.php"]))

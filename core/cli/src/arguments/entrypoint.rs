@@ -8,6 +8,9 @@ use clap::Args;
 pub struct Entrypoint {
     /// Give this environment to the command and to all PHP scripts, such as shop/prod
     ///
+    /// If the container sets a stored variable to another value, its commands are refused. CFGSTORE_OWN_VARIABLES lists
+    /// the names whose values the container keeps, for all its processes.
+    ///
     /// The words cache-config, keep-config-cache, no-restart and no-children may follow the name [env: CFGSTORE_ENVIRONMENT]
     #[arg(
         long = "env",
@@ -28,11 +31,6 @@ pub struct Entrypoint {
     /// Start from this file of `cfgctl env export --outage-copy` if the cluster does not answer [env: CFGSTORE_OUTAGE_COPY]
     #[arg(long, env = "CFGSTORE_OUTAGE_COPY", hide_env = true, value_name = "FILE")]
     pub outage_copy: Option<OsString>,
-    /// Start a queue worker again when it exits for a change of its variables [env: CFGSTORE_RESTART_WORKERS]
-    ///
-    /// Any other exit still ends the container.
-    #[arg(long, env = "CFGSTORE_RESTART_WORKERS", hide_env = true, value_parser = clap::builder::FalseyValueParser::new())]
-    pub restart_workers: bool,
     /// The application and its arguments
     #[arg(required = true, trailing_var_arg = true)]
     pub command: Vec<OsString>,

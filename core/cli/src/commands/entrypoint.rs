@@ -53,7 +53,7 @@ use reader::VariableReader;
 use server::Server;
 use settings::PhpSettings;
 use store::ContainerStore;
-use worker::WorkerPolicy;
+use worker::WorkerReports;
 
 /// Runs the container until its command has ended. This must be called on the process's only thread, and outside an
 /// async runtime.
@@ -78,7 +78,7 @@ pub fn run(connection: Connection, arguments: &Entrypoint, output: &Output) -> R
     let outage_copy =
         copy_file.and_then(|file| open_outage_copy(Path::new(file), name.as_ref(), &mut servers));
 
-    let worker = WorkerPolicy::new(name.clone(), arguments.restart_workers);
+    let worker = WorkerReports::new(name.clone(), &arguments.command);
     let reader = VariableReader::new(store.socket.clone(), name)?;
     let mut processes = Processes::new(servers);
     let mut application = Application {

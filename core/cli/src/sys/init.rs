@@ -74,16 +74,6 @@ pub fn spawn(command: &mut Command) -> io::Result<u32> {
     Ok(command.spawn()?.id())
 }
 
-/// Takes the terminal back from a child of [`spawn`] that has ended, so that the next one gets it.
-pub fn reclaim_terminal(child: u32) {
-    // SAFETY: these calls take no pointers. SIGTTOU is blocked, so a background process may make them.
-    unsafe {
-        if libc::tcgetpgrp(libc::STDIN_FILENO) == child.cast_signed() {
-            libc::tcsetpgrp(libc::STDIN_FILENO, libc::getpgrp());
-        }
-    }
-}
-
 /// Removes an environment variable, and overwrites its value, which `/proc` would otherwise still show to the
 /// application.
 pub fn erase_variable(name: &str) {

@@ -1,7 +1,7 @@
 //! A queue worker's *slot*: a note in shared memory that passes to the worker that takes its place.
 //!
-//! A worker exits when its variables change, and its supervisor should start a successor. The slot shows whether that
-//! has happened. On a host, the steps are:
+//! When its variables change, a worker leaves, and its process starts again as its successor. The slot shows whether
+//! that has worked. On a host, the steps are:
 //!
 //! 1. The worker exits for a change, and writes a note with the stage `Left`.
 //! 2. Its successor takes the note over, with the stage `Starting`. If the note stays `Left`, no successor has come.
@@ -26,7 +26,7 @@ use super::{Event, Note};
 /// The longest wait for a worker's start. A limit is needed, because a worker that blocks on its queue never reports
 /// that it works.
 pub const WORKER_START_TIMEOUT: Duration = Duration::from_secs(30);
-/// A supervisor starts a worker again within this time.
+/// A successor starts within this time.
 pub const WORKER_RESTART_TIMEOUT: Duration = Duration::from_secs(10);
 /// A worker that exits within this time of its start has probably failed because of its variables.
 pub const EARLY_EXIT_WINDOW: Duration = Duration::from_secs(60);
@@ -83,11 +83,11 @@ impl WorkerStatus {
             .filter_map(|note| Some((note.age(), note.worker()?)))
             .filter(|(_, other)| other.stage == Stage::Left || !process_exists(other.process));
 
-        // Prefer the slot of a real predecessor, which has the same arguments. Otherwise reuse any slot whose last
-        // stage is `Working`, because that worker has ended in good order and needs no successor.
+        // Prefer the slot of a real predecessor, which has the same arguments and usually the same process. Otherwise
+        // reuse any slot whose last stage is `Working`, because that worker has ended in good order and needs no successor.
         let predecessor = vacant
             .filter(|(_, other)| other.arguments == self.arguments || other.stage == Stage::Working)
-            .min_by_key(|(_, other)| other.stage == Stage::Working);
+            .min_by_key(|(_, other)| (other.stage == Stage::Working, other.process != self.process));
         if let Some((age, predecessor)) = predecessor {
             // A change is unverified until some worker has worked with the new values. This worker inherits that duty,
             // unless the note is old.

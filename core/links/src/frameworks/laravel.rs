@@ -43,9 +43,7 @@ pub const DERIVED_FROM_APP_NAME: [&str; 3] = ["REDIS_PREFIX", "CACHE_PREFIX", "S
 /// An environment that has one of these belongs to a Laravel application.
 pub const TYPICAL_VARIABLES: [&str; 4] = [APP_KEY, "QUEUE_CONNECTION", "CACHE_STORE", "SESSION_DRIVER"];
 
-/// The classes with a worker's main loop. They sleep only between two jobs, and stop in good order on SIGTERM.
-pub const WORKER_LOOP_CLASSES: [&[u8]; 2] = [QUEUE_WORKER_CLASS, HORIZON_MASTER_CLASS];
-/// The loop of `queue:work` and `horizon:work`.
+/// The loop of `queue:work` and `horizon:work`. It sleeps only between two jobs, and stops in good order on SIGTERM.
 pub const QUEUE_WORKER_CLASS: &[u8] = br"Illuminate\Queue\Worker";
 /// The loop of Horizon's master. On SIGTERM, it stops all workers, and waits for the last one.
 pub const HORIZON_MASTER_CLASS: &[u8] = br"Laravel\Horizon\MasterSupervisor";

@@ -49,6 +49,16 @@ pub(crate) const TOOLS: [&Tool; 4] = [
     &doctrine::MIGRATIONS,
 ];
 
+/// The migrations of Laravel, Doctrine and Drush whose names do not say so.
+const OTHER_MIGRATION_COMMANDS: [&str; 6] = [
+    "db:seed",
+    "d:m:m",
+    "d:s:u",
+    "doctrine:schema:update",
+    "updatedb",
+    "updb",
+];
+
 /// Where the frameworks, and applications without one, usually load their dotenv files.
 pub(crate) const DOTENV_LOADERS: [&[&str]; 4] = [
     symfony::DOTENV_LOADERS,
@@ -109,7 +119,18 @@ pub fn picks_up_changes(command: &PhpCommand) -> bool {
     lists.iter().any(|list| contains_ignore_case(list, word)) && !word.starts_with("octane:")
 }
 
-/// Returns whether a console's subcommand is a worker that exits after a change.
+/// Returns whether a command changes a database's schema or seeds it, which must not be cut short.
+pub fn is_migration(command: &PhpCommand) -> bool {
+    let subcommand = command.subcommand();
+    // Examples are `migrate:fresh`, `tenants:migrate`, `doctrine:migrations:execute` and Yii's `migrate/up`.
+    let mut parts = subcommand.split([':', '/']);
+    parts.any(|part| part.starts_with("migrat"))
+        || command.name().starts_with("migrat")
+        || [phinx::PHINX.name, doctrine::MIGRATIONS.name].contains(&command.name())
+        || contains_ignore_case(&OTHER_MIGRATION_COMMANDS, subcommand)
+}
+
+/// Returns whether a console's subcommand is a worker that restarts after a change.
 pub fn restarts_after_change(subcommand: &str) -> bool {
     let lists = [
         laravel::HORIZON_COMMANDS,

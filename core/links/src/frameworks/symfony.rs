@@ -22,14 +22,14 @@ pub(super) const DOTENV_CLASS: &[u8] = br"Symfony\Component\Dotenv\Dotenv";
 /// The variable in which Symfony lists the names that it has loaded from files, and so may overwrite.
 pub(crate) const DOTENV_VARS_VARIABLE: &str = "SYMFONY_DOTENV_VARS";
 
-/// The classes with a worker's main loop. They sleep only between two messages, and stop in good order on SIGTERM.
+/// The classes with a worker's main loop. They sleep only between two messages.
 pub const WORKER_LOOP_CLASSES: [&[u8]; 2] = [
     br"Symfony\Component\Messenger\Worker",
     br"Symfony\Component\Messenger\EventListener\DispatchPcntlSignalListener",
 ];
 /// Those loops wait through the classes in this namespace.
 pub const CLOCK_NAMESPACE: &[u8] = br"Symfony\Component\Clock\";
-/// The workers that exit after a change of their variables, so that their supervisor restarts them with the new ones.
+/// The workers that restart after a change of their variables.
 pub(crate) const WORKER_COMMANDS: &[&str] = &["messenger:consume"];
 /// The commands with which a deployment applies new dotenv files.
 pub(super) const APPLY_DOTENV_COMMANDS: &[&str] = &["cache:clear", "cache:warmup"];

@@ -1,11 +1,10 @@
 //! Searches the files with which this host starts cron jobs and workers: crontabs, systemd's units and Supervisor's
 //! files.
 //!
-//! These files answer three questions:
+//! These files answer two questions:
 //!
 //! - Which users run a site's commands?
 //! - Which jobs read a dotenv file without PHP?
-//! - Which queue workers would stay down? A worker exits after its variables change, and must be started again.
 //!
 //! The search only looks at words, and does not parse shell syntax.
 
@@ -13,10 +12,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use cfgstore_links::dotenv::{self, ReadText};
-use cfgstore_links::frameworks;
 use cfgstore_os::User;
 
-use super::service::unit_files;
 use crate::access::{SiteReader, glob, resolve_path};
 
 /// The system's crontabs, in which each line names the user that runs it.
@@ -153,66 +150,6 @@ fn candidate_files(job: &str, folders: &[&Path]) -> BTreeSet<PathBuf> {
         .map(PathBuf::from)
         .chain(in_folders)
         .collect()
-}
-
-/// A queue worker that would stay down. It exits with the code 0 after its variables change, and the settings in `file`
-/// do not restart it then.
-pub struct UnrestartedWorker {
-    pub file: PathBuf,
-    pub is_systemd_unit: bool,
-}
-
-/// Returns the queue workers that systemd or Supervisor would not start again, among the sections that `matches_site`
-/// accepts.
-pub fn find_unrestarted_workers(matches_site: impl Fn(&str) -> bool) -> Vec<UnrestartedWorker> {
-    let is_worker =
-        |section: &&str| matches_site(section) && words_in(section).any(frameworks::restarts_after_change);
-
-    let mut found = Vec::new();
-    for (file, text) in read_matching_files(&SERVICE_FILES) {
-        let is_systemd_unit = file.extension().is_some_and(|extension| extension == "service");
-        let stays_down = |section: &str| {
-            if is_systemd_unit {
-                let unit = file.file_name().unwrap_or_default().to_string_lossy();
-                // A drop-in file may change `Restart=`, so all files of the unit are read as one text.
-                let files = unit_files(&unit).into_iter();
-                let settings =
-                    String::from_iter(files.map(|file| SiteReader::default().text_of(&file) + "\n"));
-                !systemd_restarts(&settings)
-            } else {
-                !supervisor_restarts(section)
-            }
-        };
-        if text.split("\n[").filter(is_worker).any(stays_down) {
-            found.push(UnrestartedWorker {
-                file,
-                is_systemd_unit,
-            });
-        }
-    }
-    found
-}
-
-/// Returns whether systemd starts a unit again after a successful exit. For the type `oneshot`, a timer does that.
-fn systemd_restarts(unit: &str) -> bool {
-    matches!(ini_value(unit, "Restart"), Some("always" | "on-success"))
-        || ini_value(unit, "Type") == Some("oneshot")
-}
-
-/// Returns whether Supervisor starts a program again after the exit code 0. By default it restarts only after an
-/// `unexpected` code, and expects 0.
-fn supervisor_restarts(section: &str) -> bool {
-    match ini_value(section, "autorestart")
-        .map(str::to_ascii_lowercase)
-        .as_deref()
-    {
-        Some("true" | "yes" | "on" | "1") => true,
-        None | Some("unexpected") => {
-            let expected = ini_value(section, "exitcodes");
-            expected.is_some_and(|codes| codes.split(',').all(|code| code.trim() != "0"))
-        }
-        Some(_) => false,
-    }
 }
 
 /// Returns the last value of a setting, without its comment.

@@ -1,9 +1,6 @@
 //! Runs a container's command with its stored variables, and watches those while it runs.
 //!
-//! A queue worker leaves by itself when its variables change. If the container asks for that, the command is then run
-//! again with the new values.
-//!
-//! A stored variable is shadowed if the container's own process environment sets it to another value, which then wins.
+//! A stored variable is shadowed if the container was started with another value for it. PHP's commands are then refused.
 
 use std::process::{Command, ExitCode};
 use std::time::Instant;
@@ -11,7 +8,6 @@ use std::time::Instant;
 use cfgstore_link_values::EnvironmentTag;
 use cfgstore_link_values::notes::{ContainerFact, save_facts};
 use cfgstore_links::Link;
-use cfgstore_os::service_links;
 
 use super::directory::ContainerDirectory;
 use super::environment::Variables;
@@ -21,7 +17,7 @@ use super::reader::VariableReader;
 use super::settings::PhpSettings;
 use super::store::ContainerStore;
 use super::wording::Notice;
-use super::worker::{CommandExit, WorkerPolicy};
+use super::worker::{CommandExit, WorkerReports};
 use super::{environment, start};
 use crate::arguments::Entrypoint;
 use crate::failure::Failure;
@@ -41,7 +37,7 @@ pub struct Application<'a> {
     /// The file from `cfgctl env export --outage-copy`, from which the container can start while the cluster is down.
     /// `None` if there is no such file, or once it is no longer needed.
     pub outage_copy: Option<OutageCopy>,
-    pub worker: WorkerPolicy,
+    pub worker: WorkerReports,
     pub php_settings: PhpSettings,
     /// Whether the variables may have changed since they were last read.
     pub has_unread_change: bool,
@@ -50,98 +46,92 @@ pub struct Application<'a> {
 }
 
 impl Application<'_> {
-    /// Returns once the command has ended for good, with its exit code.
+    /// Returns once the command has ended, with its exit code.
     pub fn run(&mut self, processes: &mut Processes, output: &Output) -> Result<ExitCode, Failure> {
         let command_line = &self.arguments.command;
         let timeout = time::seconds(self.arguments.start_timeout);
-        loop {
-            let values = start::wait_for_variables(
-                processes,
-                &self.store,
-                &self.reader,
-                self.outage_copy.as_mut(),
-                timeout,
-            )?;
-            start::warn_of_unused_grant(&self.store);
-            self.php_settings.record_start(&values);
-            // Make `watch_variables` read the variables at least once.
-            self.has_unread_change = true;
+        let values = start::wait_for_variables(
+            processes,
+            &self.store,
+            &self.reader,
+            self.outage_copy.as_mut(),
+            timeout,
+        )?;
+        start::warn_of_unused_grant(&self.store);
+        self.php_settings.record_start(&values);
+        // Make `watch_variables` read the variables at least once.
+        self.has_unread_change = true;
 
-            // Decide which variables the command gets.
-            let mut sets_stored_names = values
-                .variables
-                .keys()
-                .any(|name| std::env::var_os(name).is_some());
-            let command_variables = match &self.link {
-                Some(link) => environment::variables_for_command(link, values.variables, command_line)
-                    .inspect_err(|_| self.worker.announce_failure(values.stored_fingerprint))?,
-                None => Some(values.variables),
-            };
-            let variables = if let Some(variables) = command_variables {
-                self.report_shadowed(values.shadowed);
-                variables
-            } else {
-                // The container has opted out of the stored variables, for example by its own APP_ENV. Web requests and
-                // cron jobs do not see the container's variables, and would still get the stored ones. So the link is
-                // removed.
-                self.directory.remove_link()?;
-                self.link = None;
-                sets_stored_names = false;
-                Variables::new()
-            };
-
-            // Start the command. Until `_record` is dropped, it tells `env status` which values the command has.
-            self.worker.announce_launch(command_line);
-            self.directory.finish_start();
-            let _record = match &self.link {
-                Some(link) if !variables.is_empty() => environment::create_usage_record(
-                    link,
-                    values.fingerprint,
-                    self.store.runtime_paths.data_dir(),
-                    command_line,
-                ),
-                _ => None,
-            };
-            let started_at = Instant::now();
-            let command = match sys::init::spawn(
-                Command::new(&command_line[0])
-                    .args(&command_line[1..])
-                    .envs(variables),
-            ) {
-                Ok(command) => command,
-                Err(error) => return Ok(report_failed_start(&command_line[0], &error, output)),
-            };
-
-            // Wait for its end, and start it again if it was a worker that has left for a change.
-            let result = processes.supervise(command, || self.watch_variables(sets_stored_names));
-            if let Ok(status) = result
-                && !processes.is_stopping()
-                && self.worker.should_restart_after(&CommandExit {
-                    command,
-                    status,
-                    lifetime: started_at.elapsed(),
-                    stored: values.stored_fingerprint,
-                })
-            {
-                sys::init::reclaim_terminal(command);
-                processes.terminate_leftovers();
-                if !processes.is_stopping() {
-                    continue;
-                }
-            }
-
-            // The agent's sign-off from the cluster is not worth waiting for after a failure, or while the
-            // container still runs on the outage copy.
-            let should_sign_off = result.is_ok() && self.outage_copy.is_none();
-            processes.stop_application(should_sign_off);
-            return result.map(sys::exit_code);
+        // Decide which variables the command gets.
+        let mut sets_stored_names = !values.shadowed.is_empty();
+        if self.link.is_some() {
+            self.directory
+                .write_variables(&values.container, self.arguments.group.as_deref())?;
         }
+        let command_variables = match &self.link {
+            Some(link) => {
+                environment::variables_for_command(link, values.variables, &values.shadowed, command_line)
+                    .inspect_err(|_| self.worker.announce_failure(values.stored_fingerprint))?
+            }
+            None => Some(values.variables),
+        };
+        let variables = if let Some(variables) = command_variables {
+            self.report_shadowed(values.shadowed);
+            variables
+        } else {
+            // The container has opted out of the stored variables, for example by its own APP_ENV. Web requests and
+            // cron jobs do not see the container's variables, and would still get the stored ones. So the link is
+            // removed.
+            self.directory.remove_link()?;
+            self.link = None;
+            sets_stored_names = false;
+            Variables::new()
+        };
+
+        // Start the command. Until `_record` is dropped, it tells `env status` which values the command has.
+        self.worker.announce_launch(command_line);
+        self.directory.finish_start();
+        let _record = match &self.link {
+            Some(link) if !variables.is_empty() => environment::create_usage_record(
+                link,
+                values.fingerprint,
+                self.store.runtime_paths.data_dir(),
+                command_line,
+            ),
+            _ => None,
+        };
+        let started_at = Instant::now();
+        let command = match sys::init::spawn(
+            Command::new(&command_line[0])
+                .args(&command_line[1..])
+                .envs(variables),
+        ) {
+            Ok(command) => command,
+            Err(error) => return Ok(report_failed_start(&command_line[0], &error, output)),
+        };
+
+        let result = processes.supervise(command, || self.watch_variables(sets_stored_names));
+        if let Ok(status) = result
+            && !processes.is_stopping()
+        {
+            self.worker.announce_exit(&CommandExit {
+                command,
+                status,
+                lifetime: started_at.elapsed(),
+                stored: values.stored_fingerprint,
+            });
+        }
+
+        // The agent's sign-off from the cluster is not worth waiting for after a failure, or while the
+        // container still runs on the outage copy.
+        let should_sign_off = result.is_ok() && self.outage_copy.is_none();
+        processes.stop_application(should_sign_off);
+        result.map(sys::exit_code)
     }
 
     /// Reports changes of stored variables that cannot reach the running command. It is called regularly.
     ///
-    /// `sets_stored_names` says whether the container's process environment has a variable that is also stored. A
-    /// change of the stored value is then hidden by the container's value.
+    /// `sets_stored_names` says whether the container was started with shadowed variables, which a change may resolve.
     fn watch_variables(&mut self, sets_stored_names: bool) -> Result<(), Failure> {
         // While the container runs on the outage copy, only watch for the cluster's return.
         if let Some(outage_copy) = &mut self.outage_copy {
@@ -186,18 +176,9 @@ impl Application<'_> {
             return;
         }
 
-        // Kubernetes sets variables for its services, such as REDIS_PORT. These get a message of their own.
-        let (of_services, own): (Vec<_>, Vec<_>) = names
-            .iter()
-            .cloned()
-            .partition(|name| service_links::is_set_by_service(name));
-        if !own.is_empty() {
-            let names = own.join(", ");
+        if !names.is_empty() {
+            let names = names.join(", ");
             Notice::ShadowedByContainer { environment, names }.log();
-        }
-        if !of_services.is_empty() {
-            let names = of_services.join(", ");
-            Notice::ShadowedByService { environment, names }.log();
         }
 
         // The note for the agent is in shared memory. It fails if /dev/shm is full, which the agent reports anyway.

@@ -1,15 +1,16 @@
-//! Lets Laravel's commands that handle no signal finish their work before the container stops.
+//! Lets migrations, and Laravel's commands that handle no signal, finish their work before the container stops.
 //!
 //! If such a command were the container's process 1, the kernel would drop the stop signal. As a child of the
-//! entrypoint, it would die at once, in the middle of its job or scheduled task. A killed task also keeps its mutex,
-//! which blocks its next runs for a day. So the entrypoint holds the signal back until the work is done. Meanwhile it
-//! suspends a command that loops, so that no new work begins.
+//! entrypoint, it would die at once, in the middle of its migration, job or scheduled task. A killed task also keeps its
+//! mutex, which blocks its next runs for a day. So the entrypoint holds the signal back until the work is done.
+//! Meanwhile it suspends a command that loops, so that no new work begins.
 
 use std::ffi::c_int;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use cfgstore_links::PhpCommand;
+use cfgstore_links::frameworks::is_migration;
 use cfgstore_links::frameworks::laravel::{
     ONCE_OPTION, QUEUE_LISTEN_COMMAND, QUEUE_WORK_COMMAND, SCHEDULE_FINISH_COMMAND, SCHEDULE_RUN_COMMAND,
     SCHEDULE_WORK_COMMAND,
@@ -30,8 +31,8 @@ const SIGNAL_DELAY: Duration = Duration::from_millis(2);
 const SUSPEND_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, PartialEq)]
-enum LaravelCommand {
-    /// It ends by itself with its tasks or its job, as `schedule:run` and `queue:work --once` do.
+enum CommandKind {
+    /// It ends by itself with its work, as a migration, `schedule:run` and `queue:work --once` do.
     OneRun,
     /// `schedule:work`, which starts the scheduler every minute.
     ScheduleLoop,
@@ -39,16 +40,17 @@ enum LaravelCommand {
     Listener,
 }
 
-impl LaravelCommand {
-    fn of(process: u32) -> Option<LaravelCommand> {
+impl CommandKind {
+    fn of(process: u32) -> Option<CommandKind> {
         let command = PhpCommand::of_process(process)?;
         match command.subcommand() {
-            SCHEDULE_RUN_COMMAND => Some(LaravelCommand::OneRun),
+            SCHEDULE_RUN_COMMAND => Some(CommandKind::OneRun),
             QUEUE_WORK_COMMAND if command.arguments.iter().any(|word| word == ONCE_OPTION) => {
-                Some(LaravelCommand::OneRun)
+                Some(CommandKind::OneRun)
             }
-            SCHEDULE_WORK_COMMAND => Some(LaravelCommand::ScheduleLoop),
-            QUEUE_LISTEN_COMMAND => Some(LaravelCommand::Listener),
+            SCHEDULE_WORK_COMMAND => Some(CommandKind::ScheduleLoop),
+            QUEUE_LISTEN_COMMAND => Some(CommandKind::Listener),
+            _ if is_migration(&command) => Some(CommandKind::OneRun),
             _ => None,
         }
     }
@@ -57,7 +59,7 @@ impl LaravelCommand {
 /// A running command without a signal handler, which has been kept from beginning further work.
 pub struct DrainingCommand {
     process: u32,
-    kind: LaravelCommand,
+    kind: CommandKind,
     /// When it was last suspended.
     suspended_at: Instant,
 }
@@ -73,14 +75,14 @@ impl DrainingCommand {
         }
 
         let mut inner = single_child_chain(outer_process).into_iter();
-        let (process, kind) = inner.find_map(|process| Some((process, LaravelCommand::of(process)?)))?;
+        let (process, kind) = inner.find_map(|process| Some((process, CommandKind::of(process)?)))?;
         let mut command = DrainingCommand {
             process,
             kind,
             suspended_at: Instant::now(),
         };
         // A loop would start further work, which the grace period does not allow for.
-        if kind != LaravelCommand::OneRun {
+        if kind != CommandKind::OneRun {
             command.suspend();
         }
         Some(command)
@@ -95,15 +97,15 @@ impl DrainingCommand {
 
         let has_children = || !descendants(self.process).is_empty();
         match self.kind {
-            LaravelCommand::OneRun => true,
-            LaravelCommand::Listener => has_children(),
-            LaravelCommand::ScheduleLoop => has_children() || has_background_task(),
+            CommandKind::OneRun => true,
+            CommandKind::Listener => has_children(),
+            CommandKind::ScheduleLoop => has_children() || has_background_task(),
         }
     }
 
     /// Resumes a suspended listener for a moment, so that it passes on the output of its job.
     pub fn flush_job_output(&mut self) {
-        if self.kind == LaravelCommand::Listener
+        if self.kind == CommandKind::Listener
             && self.suspended_at.elapsed() >= RESUME_INTERVAL
             && self.is_busy()
         {
@@ -125,7 +127,7 @@ impl DrainingCommand {
     /// Resumes a suspended loop, so that the stop `signal` can end it. The caller has sent that signal to the outermost
     /// process. The wrappers are resumed too, because `su` suspends itself together with its child.
     pub fn resume(self, signal: c_int) {
-        if self.kind == LaravelCommand::OneRun {
+        if self.kind == CommandKind::OneRun {
             return;
         }
 

@@ -11,7 +11,7 @@ use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 use cfgstore_link_values::notes::{ContainerFact, save_facts};
-use cfgstore_os::{is_signal_in_mask, parent_process as parent, process_and_ancestors};
+use cfgstore_os::{is_signal_in_mask, parent_process as parent};
 use libc::{SIGCHLD, SIGHUP, SIGKILL, SIGPIPE, SIGTERM};
 
 use super::server::Server;
@@ -112,17 +112,6 @@ impl Processes {
 
     pub fn is_stopping(&self) -> bool {
         self.forwarder.is_stopping
-    }
-
-    /// Ends the processes that the command has left behind, because its next run would start them again. The commands
-    /// of `docker exec` go on.
-    pub fn terminate_leftovers(&mut self) {
-        self.terminate(KILL_TIMEOUT, |processes| {
-            let mut descendants = processes.application_processes();
-            descendants
-                .retain(|id| process_and_ancestors(*id).any(|ancestor| ancestor == std::process::id()));
-            descendants
-        });
     }
 
     /// Ends all processes but the servers, and so everything that could hold a lock in the store. With

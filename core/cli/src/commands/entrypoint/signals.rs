@@ -1,8 +1,8 @@
 //! Decides which signal a container's command gets for one that the container has received, and when.
 //!
 //! Most signals are passed on at once. There are two exceptions. Apache stops with SIGWINCH, which a script around it
-//! and other commands in its image would ignore, so they get SIGTERM. And a stop is held back while a Laravel command
-//! that has no signal handler finishes its job.
+//! and other commands in its image would ignore, so they get SIGTERM. And a stop is held back while a migration, or a
+//! Laravel command that has no signal handler, finishes its work.
 
 use std::ffi::c_int;
 use std::io::IsTerminal;
@@ -123,15 +123,12 @@ impl SignalForwarder {
             return HeldSignal { signal, ..earlier }.deliver();
         }
 
-        // Only a Laravel command without a signal handler needs the delay. `start_draining` keeps it from starting new
-        // work.
+        // Only a few commands need the delay. `start_draining` keeps them from starting new work.
         let Some(command) = DrainingCommand::start_draining(process) else {
             return send_signal(process, signal);
         };
         if command.is_busy() {
-            stderr::say(
-                "stopping after the running job or tasks have finished; a second signal stops at once",
-            );
+            stderr::say("stopping after the running work has finished; a second signal stops at once");
         }
         self.held.push(HeldSignal {
             process,

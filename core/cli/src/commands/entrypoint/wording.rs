@@ -8,8 +8,8 @@ use cfgstore_client::container::ENVIRONMENT_VARIABLE;
 use cfgstore_client::environment::Name;
 use cfgstore_client::join_token::VARIABLE as TOKEN_VARIABLE;
 use cfgstore_client::{Error, Message, cause};
+use cfgstore_link_values::container_variables::conflict_advice;
 use cfgstore_links::TOOL_PREFIX;
-use cfgstore_os::service_links;
 
 use crate::failure::Failure;
 use crate::{stderr, time};
@@ -17,20 +17,12 @@ use crate::{stderr, time};
 /// A message that does not stop the container. A field called `names` is a list of variables that is ready to be
 /// printed.
 pub enum Notice<'a> {
-    /// The container sets variables that the environment has too.
-    AlsoSetByContainer { names: String },
     /// The container's own values differ from the stored ones.
     ShadowedByContainer { environment: &'a Name, names: String },
-    /// Kubernetes sets variables for a Service that have the names of stored ones.
-    ShadowedByService { environment: &'a Name, names: String },
     /// PHP's configuration names variables that have changed since the container's start.
     OldPhpSettings { environment: &'a Name, names: &'a str },
     /// The cluster answers, but was restored without its recovery key.
     ClusterLacksKeys,
-    /// A queue worker has left to take changed variables, and nobody starts it again.
-    WorkerNotRestarted,
-    /// Restarts were asked for, but the command was none of the known workers.
-    NoKnownWorker,
     /// The agent has no contact with the cluster, and serves its copy from the volume.
     StartsWithStoredCopy { revision: i64 },
     /// The container may decrypt the environment `name`, but names none.
@@ -60,22 +52,11 @@ impl Notice<'_> {
 impl fmt::Display for Notice<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Notice::AlsoSetByContainer { names } => write!(
-                f,
-                "warning: the container also sets {names}; commands get its values, but web requests \
-                 and cron the stored ones (see `cfgctl env explain`)"
-            ),
             Notice::ShadowedByContainer { environment, names } => write!(
                 f,
-                "warning: the container's own {names} differs from {environment}, and its commands \
-                 and workers keep that; remove its env_file, envFrom or those variables"
-            ),
-            Notice::ShadowedByService { environment, names } => write!(
-                f,
-                "warning: Kubernetes sets {} for a Service, and the container's commands and workers \
-                 get that instead of the value in {environment}; {}",
-                names,
-                service_links::ADVICE
+                "warning: the container's own {names} differs from {environment}, so PHP's commands \
+                 are refused, and requests get the stored value; {}",
+                conflict_advice(names)
             ),
             Notice::OldPhpSettings { environment, names } => write!(
                 f,
@@ -85,16 +66,6 @@ impl fmt::Display for Notice<'_> {
             Notice::ClusterLacksKeys => f.write_str(
                 "warning: the cluster has no keys for the secrets; after a restore, run `cfgctl env \
                  unlock FILE` on a member",
-            ),
-            Notice::WorkerNotRestarted => f.write_str(
-                "warning: the container ends, because its worker has left for a change; set \
-                 CFGSTORE_RESTART_WORKERS=1, since `--restart on-failure` would not start it again, \
-                 and Kubernetes only after growing delays",
-            ),
-            Notice::NoKnownWorker => f.write_str(
-                "warning: the container ends despite CFGSTORE_RESTART_WORKERS, which restarts only \
-                 queue:work, messenger:consume and Horizon after a change; run another worker in a \
-                 loop, or with `cfgctl env run ENV --watch`",
             ),
             Notice::StartsWithStoredCopy { revision } => {
                 write!(f, "warning: starting with a stored copy of revision {revision}")

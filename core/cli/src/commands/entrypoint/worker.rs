@@ -1,5 +1,4 @@
-//! Decides whether to run a container's command again, because it was a queue worker that has left to get changed
-//! variables.
+//! Reports whether a container's command was a queue worker that has failed on its variables.
 //!
 //! The exit code does not show that, and a script may have wrapped the worker. So PHP's extension leaves *notes* in
 //! shared memory about each worker's [`Stage`]: `Starting`, `Working`, `Left` (for changed variables), or `Failed`. The
@@ -14,8 +13,7 @@ use std::time::Duration;
 use cfgstore_client::environment::Name;
 use cfgstore_link_values::notes::{ContainerFact, EARLY_EXIT_WINDOW, Notes, Stage, save_facts};
 use cfgstore_link_values::{Fingerprint, ValuesId};
-
-use super::wording::Notice;
+use cfgstore_links::frameworks::{self, laravel};
 
 /// The longest time from a background worker's exit to that of a script which waits for it.
 const MAX_BACKGROUND_DELAY: Duration = Duration::from_secs(2);
@@ -33,18 +31,24 @@ pub struct CommandExit {
     pub stored: Fingerprint,
 }
 
-/// How the container treats its queue worker.
-pub struct WorkerPolicy {
+/// The reports about a container's queue worker.
+pub struct WorkerReports {
     environment: Option<Name>,
-    /// Whether the container has asked for its worker to be restarted after a change.
-    restarts_workers: bool,
+    /// Whether the command line names a worker that is meant to keep running.
+    names_worker: bool,
 }
 
-impl WorkerPolicy {
-    pub fn new(environment: Option<Name>, restarts_workers: bool) -> WorkerPolicy {
-        WorkerPolicy {
+impl WorkerReports {
+    pub fn new(environment: Option<Name>, command_line: &[OsString]) -> WorkerReports {
+        // An argument may be a whole script, as after `sh -c`.
+        let arguments = command_line.iter().filter_map(|argument| argument.to_str());
+        let words = Vec::from_iter(arguments.flat_map(|argument| argument.split([' ', '\n', ';'])));
+        let ends_soon = words
+            .iter()
+            .any(|word| laravel::SHORT_LIVED_OPTIONS.contains(word));
+        WorkerReports {
             environment,
-            restarts_workers,
+            names_worker: !ends_soon && words.into_iter().any(frameworks::restarts_after_change),
         }
     }
 
@@ -59,43 +63,33 @@ impl WorkerPolicy {
 
         let launched = ContainerFact::Launched {
             entrypoint: std::process::id(),
-            expects_worker: self.restarts_workers && !command_line.iter().any(is_php),
+            expects_worker: self.names_worker && !command_line.iter().any(is_php),
         };
         let _ = save_facts(self.environment.as_ref(), [launched]);
     }
 
     /// Announces a failed worker for a command that could not start, if that is meant to be a worker.
     pub fn announce_failure(&self, stored: Fingerprint) {
-        if self.restarts_workers {
+        if self.names_worker {
             self.announce_end(stored, |values| ContainerFact::WorkerFailed { values });
         }
     }
 
-    /// Returns whether to start the command again. If not, announces what has become of its worker, for the agent's last
-    /// report.
-    pub fn should_restart_after(&self, exit: &CommandExit) -> bool {
+    /// Announces what has become of the command's worker, for the agent's last report.
+    pub fn announce_exit(&self, exit: &CommandExit) {
         let stage = stage_of_last_worker(exit.command);
-        if stage == Some(Stage::Left) && exit.status.success() {
-            if !self.restarts_workers {
-                Notice::WorkerNotRestarted.log();
-                self.announce_end(exit.stored, |values| ContainerFact::WorkerLeft { values });
-            }
-            return self.restarts_workers;
+        if stage == Some(Stage::Left) {
+            return self.announce_end(exit.stored, |values| ContainerFact::WorkerLeft { values });
         }
 
         // A worker that ends soon after its start has probably failed on its values. The exit code does not suffice,
         // because Laravel's worker exits with 0 if its database refuses the login.
-        let has_given_up = self.restarts_workers && matches!(stage, Some(Stage::Starting | Stage::Failed));
-        let is_worker = self.restarts_workers || stage.is_some();
+        let has_given_up = matches!(stage, Some(Stage::Starting | Stage::Failed));
+        let is_worker = self.names_worker || stage.is_some();
         let has_ended_early = exit.lifetime < EARLY_EXIT_WINDOW;
         if is_worker && has_ended_early && (!exit.status.success() || has_given_up) {
             self.announce_end(exit.stored, |values| ContainerFact::WorkerFailed { values });
         }
-
-        if self.restarts_workers && stage.is_none() && exit.status.success() {
-            Notice::NoKnownWorker.log();
-        }
-        false
     }
 
     /// Announces how the worker has ended. `fact` gets a number that identifies the environment and the worker's

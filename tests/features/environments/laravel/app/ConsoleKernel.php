@@ -21,6 +21,9 @@ final class ConsoleKernel extends Kernel
         $this->command('shop:enqueue {file}', function (string $file): void {
             dispatch(new Job($file));
         });
+        $this->command('shop:stream {file}', function (string $file): void {
+            dispatch(new Step($file));
+        });
         // Debian lacks Collision. Its command also clears what .env has set, and passes the rest to PHPUnit.
         $this->command('test', function (): int {
             foreach (array_keys(Dotenv::parse(file_get_contents(app()->environmentFilePath()))) as $name) {

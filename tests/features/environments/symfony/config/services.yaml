@@ -5,13 +5,15 @@ framework:
     php_errors: { log: true }
     messenger:
         transports: { jobs: 'doctrine://default' }
-        routing: { App\Job: jobs }
+        routing: { App\Job: jobs, App\Step: jobs }
 
 services:
     _defaults: { autowire: true, autoconfigure: true, public: true }
     Symfony\Component\Dotenv\Command\DotenvDumpCommand: ~
     App\ReportCommand: ~
     App\EnqueueCommand: ~
+    App\StreamCommand:
+        arguments: { $sender: '%env(default::MAIL_FROM_NAME)%' }
     App\Shop:
         arguments: ['%env(MAIL_FROM_NAME)%', '%kernel.debug%', '%kernel.secret%']
 

@@ -1,0 +1,171 @@
+"""A queue worker comes back after a change without a supervisor, unless it has another reason to end."""
+
+import os
+import re
+import signal
+
+import harness
+import pytest
+from features.environments import extensions
+from features.environments.frameworks import FETCH, LARAVEL, SYMFONY
+from features.environments.queues import Queue, change_twenty_times, check_stream, install_all
+from features.environments.status import start, until_current
+from features.environments.test_links import ENV, Site
+from harness import PATIENCE_SECS, eventually
+
+# It waits at its start while the file `booting` exists, and after its loop while `leaving` does.
+WORKER = r"""<?php namespace Illuminate\Queue;
+function pass($phase) { echo "$phase\n"; while (file_exists($phase)) time_nanosleep(0, 20_000_000); }
+class Worker {
+    public $shouldQuit = false, $paused = false;
+    function daemon() {
+        pcntl_async_signals(true);
+        pcntl_signal(SIGTERM, fn () => $this->shouldQuit = true);
+        pcntl_signal(SIGUSR2, fn () => print "paused\n");
+        echo 'ready ', getenv('HOST'), "\n";
+        while (!$this->shouldQuit) usleep(20_000);
+    }
+}
+pass('booting');
+$state = [$argv, getcwd(), umask(), getenv('OWN'), array_keys(getenv()), scandir('/proc/self/fd')];
+echo 'state ', json_encode([...$state, file_get_contents('/proc/self/comm')]), "\n";
+$socket = pfsockopen('udp://127.0.0.1', 9);
+(new Worker)->daemon();
+pass('leaving');
+chdir('/'); umask(0); putenv('OWN=changed'); pcntl_alarm(1);
+"""
+# A command that runs a worker among other things.
+TASK = r"""<?php namespace Illuminate\Queue;
+class Worker { function daemon() { echo 'ready'; while (true) usleep(20_000); } }
+pcntl_signal(SIGTERM, fn () => exit);
+(new Worker)->daemon();
+"""
+FRAMEWORKS = pytest.mark.parametrize("framework", [LARAVEL, SYMFONY], ids=lambda framework: framework.name)
+
+
+@pytest.fixture
+def site(world):
+    site = Site(world).linked()
+    site.write("artisan", WORKER)
+    site.set("MAIL_FROM_NAME=v0", "APP_SECRET=correct-horse-0815")
+    return site
+
+
+def until_logged(process, text, count=1):
+    eventually(lambda: process.log().count(text) >= count or process.poll() is not None, text)
+    assert process.log().count(text) >= count, process.log()
+
+
+def test_a_worker_starts_again_as_it_was_started(site):
+    worker = start(site, "OWN=mine nohup php artisan queue:work '' 'a b' 7</dev/null")
+    for host in "db2", "db3":
+        site.set(f"HOST={host}")
+        until_logged(worker, f"ready {host}")
+        worker.send_signal(signal.SIGHUP)
+    until_current(site.host)
+    states = re.findall("state .*", worker.log())
+    assert states == [states[0]] * 3 and '"7"' in states[0] and worker.poll() is None
+
+
+@pytest.mark.parametrize("phase", ["leaving", "booting"])
+def test_a_signal_during_the_restart_is_obeyed(site, phase):
+    stopped, paused = workers = [start(site, "php artisan queue:work") for _ in range(2)]
+    gate = site.write(phase, "")
+    site.set("HOST=db2")
+    for worker in workers:
+        until_logged(worker, phase, 2 if phase == "booting" else 1)
+    stopped.terminate()
+    paused.send_signal(signal.SIGUSR2)
+    gate.unlink()
+    assert stopped.wait(PATIENCE_SECS) == 0 and "ready db2" not in stopped.log()
+    until_logged(paused, "paused\nready db2")
+    if phase == "leaving":
+        until_current(site.host)
+
+
+def test_a_command_that_cannot_be_repeated_keeps_running(site):
+    site.write("task.php", TASK)
+    workers = [start(site, "php task.php"), start(site, "php artisan queue:work")]
+    (site.dir / "artisan").unlink()
+    site.set("HOST=db2")
+    for worker in workers:
+        until_logged(worker, "keeps the old ones")
+    assert [worker.poll() for worker in workers] == [None, None]
+
+
+def link(site, queues):
+    site.links.write_text("".join(f"{queue.dir} = {ENV}\n" for queue in queues))
+
+
+def stream(site, framework, options=""):
+    """Starts a real worker, and returns its queue and its process."""
+    queue = Queue.install(framework, site.dir / "app")
+    link(site, [queue])
+    site.sh(queue.first_job())
+    worker = site.world.spawn(*queue.console(f"{queue.worker} {options}").split(), env=site.host.env())
+    eventually(queue.log.exists)
+    return queue, worker
+
+
+@pytest.mark.fetches(*FETCH)
+@FRAMEWORKS
+def test_the_count_of_jobs_outlasts_a_restart(site, framework):
+    # The first job waits for the change. The others last more than twice as long as a worker waits with its restart.
+    hold = site.write("app.steps.hold", "")
+    queue, worker = stream(site, framework, "--max-jobs=120" if framework is LARAVEL else "--limit=120")
+    site.set("MAIL_FROM_NAME=v1")
+    hold.unlink()
+    assert worker.wait(PATIENCE_SECS) == 0
+    assert check_stream(queue.log.read_text()) == ["v0", "v1"] and queue.log.read_text().endswith("\n120 v1\n")
+
+
+@pytest.mark.fetches(*FETCH)
+@FRAMEWORKS
+def test_a_request_to_stop_during_the_restart_is_obeyed(site, framework):
+    queue, worker = stream(site, framework)
+    console = queue.dir / framework.console
+    gate = "while (getenv('MAIL_FROM_NAME') === 'v2' && !file_exists(__DIR__ . '/go')) usleep(20_000);"
+    console.write_text(console.read_text().replace("<?php", f"<?php if ($argc > 2) {gate}"))
+    stop = queue.console("queue:restart" if framework is LARAVEL else "messenger:stop-workers")
+
+    site.set("MAIL_FROM_NAME=v1")
+    eventually(lambda: "v1" in queue.log.read_text())
+    site.set("MAIL_FROM_NAME=v2")
+    until_logged(worker, "restarts with", 2)
+    site.sh(stop)
+    (console.parent / "go").touch()
+    assert worker.wait(PATIENCE_SECS) == 0
+    check_stream(queue.log.read_text())
+
+
+@pytest.mark.long
+@pytest.mark.fetches(*FETCH)
+def test_twenty_changes_under_supervisor_with_its_defaults(site):
+    queues, servers = install_all(site.dir)
+    link(site, queues)
+    for server in servers:
+        site.world.spawn(*server.split())
+        for file in extensions.installed_files():
+            if file.stem.endswith(("igbinary", "redis")):
+                site.write(f"../ini/{file.name}", file.read_text())
+    top = site.world.dir
+    settings = f"[supervisord]\nnodaemon=true\nlogfile={top}/supervisor.log\npidfile={top}/pid\nchildlogdir={top}\n"
+    for queue in queues:
+        site.sh(queue.first_job())
+        settings += f"[program:{queue.dir.name}]\ncommand={queue.console(queue.worker)}\n"
+    env = site.host.env()
+    env["PATH"] = f"{harness.BUILD}{os.pathsep}{env['PATH']}"
+    supervisor = site.world.spawn("supervisord", "-c", site.write("../supervisord.conf", settings), env=env)
+
+    def run(line):
+        return harness.run("sh", "-c", line, env=env).stdout
+
+    def wait(line):
+        eventually(lambda: run(f"if {line}; then echo yes; fi"), line, pause=0.3)
+
+    try:
+        change_twenty_times(queues, run, wait, lambda: run(f"pgrep -P {supervisor.pid}"))
+    finally:
+        # The workers have process groups of their own, so only Supervisor can end them.
+        supervisor.terminate()
+        supervisor.wait(PATIENCE_SECS)
