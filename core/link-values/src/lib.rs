@@ -14,7 +14,9 @@
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 #![forbid(unsafe_code)]
 
+pub mod container_variables;
 pub mod disk;
+pub mod edits;
 
 mod values;
 
@@ -30,7 +32,9 @@ pub mod wording;
 pub use cfgstore_proto::cfgstore::v1::laggard::Cause;
 pub use cfgstore_proto::cfgstore::v1::remark::Kind as RemarkKind;
 pub use cfgstore_proto::cfgstore::v1::{Laggard, Remark};
-pub use laggards::{displaced_laggard, is_holding, may_hold, new_laggard, resolves_automatically};
+pub use laggards::{
+    displaced_laggard, edited_laggard, is_edit_of, is_holding, may_hold, new_laggard, resolves_automatically,
+};
 pub use processes::{Activity, EarlierProcess, Processes, UsageRecord};
 pub use snapshot::UsageSnapshot;
 pub use values::{EnvironmentTag, Fingerprint, ValuesId};

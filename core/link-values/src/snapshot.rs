@@ -6,12 +6,9 @@ use cfgstore_client::environment::Name;
 use cfgstore_links::{Link, Role};
 use cfgstore_proto::cfgstore::v1::EnvironmentUsage;
 
-use crate::laggards::{MAX_NAME_CHARS, outdated_processes};
+use crate::laggards::outdated_processes;
 use crate::notes::{Notes, kept_cache};
-use crate::{
-    Cause, EnvironmentTag, Fingerprint, Laggard, Processes, Remark, RemarkKind, ValuesId, new_laggard,
-    remarks,
-};
+use crate::{Cause, Fingerprint, Laggard, Processes, ValuesId, new_laggard, remarks};
 
 /// All that is known about the values that a host's processes have.
 #[derive(Default)]
@@ -45,10 +42,10 @@ impl UsageSnapshot {
 
         let mut laggards = self.laggards(expected, links.iter().copied());
         laggards.extend(remarks::unexpected_caches(&notes, links));
+        laggards.extend(remarks::undecided_edits(&notes));
 
         let mut remarks = remarks::missing_workers(&notes, &self.processes, expected.tag);
-        remarks.extend(self.harmless_overrides_remark(expected.tag));
-        remarks.extend(remarks::ignored_edits(&notes));
+        remarks.extend(remarks::broken_files(&notes));
         remarks.extend(remarks::request_remarks(&notes, links));
 
         EnvironmentUsage {
@@ -81,7 +78,7 @@ impl UsageSnapshot {
         }
 
         // These three exist only in a container.
-        if let Some(names) = self.overridden_variables_in_use(expected.tag) {
+        if let Some(names) = self.notes.overridden_variables(expected.tag) {
             laggards.push(new_laggard(Cause::OwnVariables, names));
         }
         if let Some(names) = self.notes.outdated_setting_variables(expected.tag) {
@@ -102,33 +99,5 @@ impl UsageSnapshot {
             *values == expected && !matches!(process.role, Role::Request | Role::Launcher)
         });
         current.count() as u32
-    }
-
-    /// Returns the variables that make a container outdated because it overrides their stored values. If it runs
-    /// commands, all overridden variables count. A web server's requests get the stored values anyway, so there only
-    /// the variables in PHP's settings count.
-    fn overridden_variables_in_use(&self, tag: EnvironmentTag) -> Option<&str> {
-        let mut processes = self.processes.with_values();
-        let has_command =
-            processes.any(|(process, values)| values.tag == tag && process.role != Role::Request);
-        // The processes alone do not tell, because a scheduler's loop has none between two tasks.
-        if has_command || self.notes.was_last_php_a_server() == Some(false) {
-            self.notes.overridden_variables(tag)
-        } else {
-            self.notes.overridden_setting_variables(tag)
-        }
-    }
-
-    /// Names a container's own variables if they make nothing outdated, because requests get the stored values anyway.
-    fn harmless_overrides_remark(&self, tag: EnvironmentTag) -> Option<Remark> {
-        let names = self.notes.overridden_variables(tag)?;
-        if self.overridden_variables_in_use(tag).is_some() {
-            return None;
-        }
-        Some(Remark {
-            kind: RemarkKind::OwnVariables.into(),
-            name: names.chars().take(MAX_NAME_CHARS).collect(),
-            ..Remark::default()
-        })
     }
 }

@@ -40,6 +40,15 @@ const TEST_WORDS: [&str; 2] = ["test", "testing"];
 /// report it.
 pub const MOVED_COMMENT: &str = "Moved from here, and so not taken from the defaults:";
 
+/// The start of a comment that records an edit by the application's settings page, and goes on with the variable's name.
+/// Some applications read their file as INI, so it has no character or word that is special there.
+pub const EDIT_RECORD: &str = "# The application has edited this variable, so its line outranks cfgstore: ";
+
+/// Returns whether a file's `text` has an [`EDIT_RECORD`] of a variable. A later write to the store may have ended it.
+pub fn has_edit_record(text: &str, name: &str) -> bool {
+    text.contains(&format!("{EDIT_RECORD}{name} "))
+}
+
 /// Names with their values.
 pub type Values = BTreeMap<String, String>;
 
@@ -311,10 +320,15 @@ pub fn describe_ignored(
     }
 
     let files = loaded_files(reader, application, stored.get(APP_ENV).map(String::as_str));
-    find_ignored_lines(reader, &files, stored, secrets)
-        .into_iter()
-        .map(|(file, names)| wording::describe_ignored_lines(&file, environment, &names))
-        .collect()
+    let mut sentences = Vec::new();
+    for (file, mut names) in find_ignored_lines(reader, &files, stored, secrets) {
+        let text = reader.text_of(&file);
+        names.retain(|name| !has_edit_record(&text, name));
+        if !names.is_empty() {
+            sentences.push(wording::describe_ignored_lines(&file, environment, &names));
+        }
+    }
+    sentences
 }
 
 /// A file that tells the application's dotenv library to overwrite existing variables.

@@ -9,6 +9,8 @@ use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
+use cfgstore_os::service_links::is_service_variable;
+
 use crate::app_env::APP_ENV;
 use crate::frameworks::symfony::DOTENV_VARS_VARIABLE;
 use crate::mark::{self, MARKER_VARIABLE, Variables};
@@ -144,12 +146,21 @@ impl ProcessEnv {
     /// Returns the process's own value of a variable, if that outranks the stored one. A variable from the shell
     /// normally does, as it outranks `.env`.
     ///
-    /// There are two exceptions: `APP_ENV`, where another value turns the link off instead, and the values that a
-    /// Symfony parent has loaded from its dotenv files.
+    /// There are three exceptions: `APP_ENV`, where another value turns the link off instead, the values that a Symfony
+    /// parent has loaded from its dotenv files, and those that Kubernetes sets for a Service.
     pub fn shell_override(&self, name: &str) -> Option<String> {
         let value = self.own_variable(name)?;
         let from_files = self.own_variable(DOTENV_VARS_VARIABLE).unwrap_or_default();
         if name == APP_ENV || from_files.split(',').any(|listed| listed == name) {
+            return None;
+        }
+
+        let any_variable = |name: &str| {
+            let inherited = self.inherited.get(OsStr::new(name));
+            self.own_variable(name)
+                .or_else(|| Some(inherited?.to_string_lossy().into()))
+        };
+        if is_service_variable(name, any_variable) {
             return None;
         }
         Some(value)

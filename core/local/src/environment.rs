@@ -20,6 +20,7 @@ use cfgstore_client::variables::php::{is_reserved, items};
 use cfgstore_client::{Error, ErrorKind, Message, Result, cause};
 use cfgstore_link_values::Fingerprint;
 use cfgstore_link_values::disk::{DiskCopy, SealedOverrides};
+use cfgstore_link_values::edits::{EditableVariables, StoredState};
 use cfgstore_mirror::{Entry, Snapshot};
 use cfgstore_releases::canary_key;
 
@@ -130,11 +131,19 @@ impl Source {
 
     /// Parses the result of [`environment_entries`], and adds the keyring of the open mirror.
     pub fn variables(&self, name: &Name, entries: &[Entry<'_>]) -> Result<Variables> {
-        Variables::parse(
+        let mut variables = Variables::parse(
             name,
             entries.iter().map(|entry| (entry.key, entry.value)),
             self.environment_keyring(name)?,
-        )
+        )?;
+        let folder_length = name.folder().len();
+        for entry in entries {
+            let variable = String::from_utf8_lossy(&entry.key[folder_length..]);
+            variables
+                .revisions
+                .insert(variable.into_owned(), entry.mod_revision);
+        }
+        Ok(variables)
     }
 
     /// Returns the variables that a program gets now, including the host's overrides, and the copy that they come from.
@@ -177,8 +186,11 @@ pub struct Variables {
     pub overrides_digest: u64,
     /// The fingerprint of the stored values, without the overrides.
     pub store_fingerprint: Fingerprint,
-    name: Name,
+    /// The environment.
+    pub name: Name,
     declaration: Declaration,
+    /// The revision of each variable's last write. A saved copy has none.
+    revisions: BTreeMap<String, i64>,
 }
 
 fn not_found_error(name: &Name, problem: &str) -> Error {
@@ -218,6 +230,7 @@ impl Variables {
             keyring,
             name: name.clone(),
             declaration,
+            revisions: BTreeMap::new(),
         })
     }
 
@@ -238,6 +251,30 @@ impl Variables {
         self.stored.extend(overrides);
         self.overrides_digest = sealed.digest();
         Ok(self)
+    }
+
+    /// Replaces stored values with those that a container or a site keeps on purpose. The fingerprint stays the same,
+    /// and a name that is not stored is skipped.
+    #[must_use]
+    pub fn with_own_values(mut self, values: &BTreeMap<String, String>) -> Variables {
+        for (name, value) in values {
+            if let Some(stored) = self.stored.get_mut(name) {
+                *stored = Stored::Plain(Text::literal(value));
+            }
+        }
+        self
+    }
+
+    /// Returns the variables that an application's settings page can change.
+    pub fn editable(&self) -> EditableVariables {
+        let mut editable = EditableVariables::new();
+        for (name, stored) in &self.stored {
+            if !self.overridden.contains(name) {
+                let state = StoredState::of(name, stored, self.revisions.get(name).copied());
+                editable.extend(state.map(|state| (name.clone(), state)));
+            }
+        }
+        editable
     }
 
     /// Returns the fingerprint of these variables, including the overrides. A process reports it as the version that it

@@ -1,19 +1,14 @@
 //! Recognises the variables that Kubernetes gives a pod for each Service of its namespace, such as
 //! `REDIS_PORT=tcp://10.0.0.7:6379`.
 //!
-//! A process's own variable outranks a stored one, so these can replace an application's `REDIS_PORT` by accident.
+//! Nobody has asked for these, so unlike a process's other variables, they do not outrank a stored one.
 
-/// The advice for a pod in which such a variable outranks a stored one.
+/// The advice for a pod of version 0.6, in which such a variable still outranks a stored one.
 pub const ADVICE: &str = "set `enableServiceLinks: false` in the pod's spec";
-
-/// Returns whether this process has the variable from a Service.
-pub fn is_set_by_service(name: &str) -> bool {
-    is_service_variable(name, |name| std::env::var(name).ok())
-}
 
 /// Returns whether Kubernetes has set the variable `name` for a Service. `get_variable` looks up a variable of the
 /// process.
-fn is_service_variable(name: &str, get_variable: impl Fn(&str) -> Option<String>) -> bool {
+pub fn is_service_variable(name: &str, get_variable: impl Fn(&str) -> Option<String>) -> bool {
     let Some(value) = get_variable(name) else {
         return false;
     };
@@ -31,11 +26,8 @@ fn is_service_variable(name: &str, get_variable: impl Fn(&str) -> Option<String>
             "_SERVICE_HOST" | "_SERVICE_PORT" => true,
             _ => suffix.starts_with("_SERVICE_PORT_") || is_per_port_suffix(suffix),
         };
-        // The Service `kubernetes` (the API server) does not count, because `ADVICE` would not remove its variables.
-        // Any other Service shows that it exists by its `NAME_SERVICE_HOST`.
-        matches_pattern
-            && service != "KUBERNETES"
-            && get_variable(&format!("{service}_SERVICE_HOST")).is_some()
+        // A Service shows that it exists by its `NAME_SERVICE_HOST`.
+        matches_pattern && get_variable(&format!("{service}_SERVICE_HOST")).is_some()
     })
 }
 
@@ -62,7 +54,7 @@ mod tests {
             ("DB_SERVICE_HOST", "192.0.2.8", true),
             ("DB_PORT", "3306", false),
             ("MAIL_PORT", "tcp://192.0.2.9:25", false),
-            ("KUBERNETES_SERVICE_HOST", "192.0.2.1", false),
+            ("KUBERNETES_SERVICE_HOST", "192.0.2.1", true),
         ];
         let mut all = BTreeMap::from(cases.map(|(name, value, _)| (name, value.to_owned())));
         for (name, _, expected) in cases {

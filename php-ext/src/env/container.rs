@@ -1,9 +1,7 @@
-//! Tells a container's entrypoint and its agent that a PHP has started in it, and which variables its configuration
-//! uses.
+//! Tells a container's entrypoint and its agent which variables the configuration of its PHP uses.
 //!
 //! The entrypoint passes the stored variables to its command once, at the container's start. A web server's requests
-//! follow later changes. But a PHP command, and a `${NAME}` in an ini file, keep the old values, so the host's status
-//! must know about them.
+//! follow later changes. But a `${NAME}` in an ini file keeps the old value, so the host's status must know about it.
 
 use std::fs;
 
@@ -50,9 +48,6 @@ pub fn startup() {
 
     // Only the facts that have changed are written, so that an ordinary start waits for no lock.
     let mut new_facts = Vec::new();
-    if notes.was_last_php_a_server() != Some(is_server) {
-        new_facts.push(ContainerFact::PhpStarted { is_server });
-    }
 
     // Below `cfgctl env run --watch` nothing stays old, because that starts its program again with new values.
     if !has_ancestor("cfgctl") {

@@ -16,7 +16,9 @@ use std::sync::atomic::Ordering;
 use cfgstore_client::Error;
 use cfgstore_client::environment::Name;
 use cfgstore_link_values::ValuesId;
+use cfgstore_link_values::container_variables::ContainerVariables;
 use cfgstore_link_values::disk::DiskCopy;
+use cfgstore_link_values::edits::EditableVariables;
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::frameworks::laravel::CONFIG_CACHE_VARIABLE;
 use cfgstore_links::process::{PARENT_LINK_VARIABLE, TOOL_SITE_VARIABLE};
@@ -24,6 +26,7 @@ use cfgstore_links::{KEEP_CONFIG_CACHE, Link, dotenv, mark};
 use cfgstore_local::environment::{ResolvedEnvironment, Variables, digest};
 use foldhash::fast::RandomState;
 
+use super::applied_edits::AppliedEdits;
 use super::config_cache::Origin;
 use super::host_files::HostFiles;
 use super::{cache, config_cache, facts, inherited, left_out, wording};
@@ -54,6 +57,8 @@ struct CachedEnvironment {
     is_of_everything: bool,
     /// The value of `cfgstore.env_allow`.
     allowed: String,
+    /// The edits of a settings page. An application with some has an entry of its own, because they concern no other.
+    edits: RefCell<Option<Rc<AppliedEdits>>>,
     name: Name,
     /// The prefix of the variables' keys.
     folder: String,
@@ -83,6 +88,10 @@ pub struct VariableSet {
     pub app_env: Option<String>,
     /// The names of the secrets.
     pub secrets: BTreeSet<String>,
+    /// The variables that a settings page can change.
+    pub editable: EditableVariables,
+    /// Why this command must not run, if its container was started with other values.
+    pub conflict: Option<Error>,
     /// The revision and the keys for caching Laravel's configuration. It is `None` unless the requests may use
     /// `cache-config`.
     pub origin: Option<Origin>,
@@ -103,6 +112,7 @@ impl VariableSet {
 
 /// The adjustments that a special command needs in its variables. A command reads them only once, so this is no part of
 /// the cache's key.
+#[derive(Default)]
 pub struct CommandAdjustments<'a> {
     /// Whether each secret becomes an empty string. That is for the command with which Symfony dumps its variables to
     /// disk. Leaving the secrets out would not do, because Symfony would then copy them from its previous dump.
@@ -149,10 +159,14 @@ impl EnvironmentCache {
         link: &Link,
         allowed: &str,
         adjustments: &CommandAdjustments<'_>,
+        edits: Option<&Rc<AppliedEdits>>,
     ) -> Result<Rc<VariableSet>> {
         let scope = globals().registry.scope_of_default_store()?;
         let store = &scope.store;
-        let environment = self.find_or_add(store, link, allowed)?;
+        let environment = self.find_or_add(store, link, allowed, edits)?;
+        if edits.is_some() && environment.edits.replace(edits.cloned()).as_ref() != edits {
+            environment.variable_sets.take();
+        }
 
         // Other overrides, or a switch to or from the saved copy, outdate all variable sets.
         if environment.files.needs_reload(store) {
@@ -187,12 +201,19 @@ impl EnvironmentCache {
     }
 
     /// Returns the cache's entry for a link. It adds an empty one if necessary, and evicts the oldest for that.
-    fn find_or_add(&self, store: &Rc<Store>, link: &Link, allowed: &str) -> Result<Rc<CachedEnvironment>> {
+    fn find_or_add(
+        &self,
+        store: &Rc<Store>,
+        link: &Link,
+        allowed: &str,
+        edits: Option<&Rc<AppliedEdits>>,
+    ) -> Result<Rc<CachedEnvironment>> {
         let mut by_target = self.by_target.borrow_mut();
         let is_wanted = |cached: &&Rc<CachedEnvironment>| {
             cached.store.as_ptr() == Rc::as_ptr(store)
                 && cached.is_of_everything == link.covers_all_scripts()
                 && cached.allowed == allowed
+                && cached.edits.borrow().as_ref().map(|own| &own.files) == edits.map(|wanted| &wanted.files)
         };
         if let Some(same_target) = by_target.get(&link.target)
             && let Some(cached) = same_target.iter().find(is_wanted)
@@ -215,6 +236,7 @@ impl EnvironmentCache {
             store: Rc::downgrade(store),
             is_of_everything: link.covers_all_scripts(),
             allowed: allowed.into(),
+            edits: RefCell::new(edits.cloned()),
             folder: name.folder(),
             name,
             files: HostFiles::default(),
@@ -320,13 +342,20 @@ impl CachedEnvironment {
         link: &Link,
         adjustments: &CommandAdjustments<'_>,
     ) -> Result<Rc<VariableSet>> {
+        let container = ContainerVariables::read(&self.name).unwrap_or_default();
         // The values that this process uses in place of the stored ones.
         let local_value = |name: &str, is_secret| {
-            inherited::shell_override(name)
+            inherited::shell_override(&container, name)
                 .or_else(|| (is_secret && adjustments.empties_secrets).then(String::new))
         };
         let overrides = self.files.overrides.borrow().clone();
-        let variables = variables.overridden_by(&overrides)?;
+        let mut variables = variables.overridden_by(&overrides)?;
+        let mut editable = variables.editable();
+        editable.retain(|name, _| !container.exempt.contains_key(name));
+        variables = variables.with_own_values(&container.exempt);
+        if let Some(edits) = self.edits.borrow().as_ref() {
+            variables = variables.with_own_values(&edits.values);
+        }
         let stored_fingerprint = variables.fingerprint();
         let mut resolved = variables.resolve(local_value)?;
         left_out::log_skipped_link_variables(link, &resolved.retain_allowed(&self.allowed))?;
@@ -347,7 +376,9 @@ impl CachedEnvironment {
             is_saved: self.files.saved.borrow().is_some(),
             app_env: resolved.values.get(APP_ENV).cloned(),
             secrets: std::mem::take(&mut resolved.secrets),
-            variables: to_php_array(resolved, link, adjustments)?,
+            editable,
+            conflict: inherited::check_command(&container, &resolved.values).err(),
+            variables: to_php_array(resolved, link, adjustments, &container)?,
             origin,
         });
 
@@ -365,6 +396,7 @@ fn to_php_array(
     resolved: ResolvedEnvironment,
     link: &Link,
     adjustments: &CommandAdjustments<'_>,
+    container: &ContainerVariables,
 ) -> Result<Value> {
     if resolved.values.is_empty() {
         return Err(invalid("cfgstore.env_allow allows none of its variables"));
@@ -378,7 +410,7 @@ fn to_php_array(
     left_out::log_skipped_link_variables(link, &Vec::from_iter(problems))?;
 
     // The shell's variables outrank the stored ones, and are in the process already.
-    values.retain(|name, _| inherited::shell_override(name).is_none());
+    values.retain(|name, _| inherited::shell_override(container, name).is_none());
 
     // In a container, log each variable of the web server that a stored one overrides. On a host, `cfgctl env link` has
     // already warned of such conflicts, but it cannot see what a container's start script exports.

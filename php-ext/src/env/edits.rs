@@ -1,33 +1,29 @@
 //! Notices when a linked process writes one of its site's dotenv files, as an application's settings page does.
 //!
-//! A *linked* process gets its variables from the store, and those outrank the dotenv files. So such an edit has no
-//! effect, although the page says "saved". This module compares the file before and after the write, and names the
-//! variables in PHP's log and the host's status.
+//! A *linked* process gets its variables from the store, and those outrank the dotenv files. So the page would say
+//! "saved" without any effect. This module wraps the functions that write, and `edited_file` judges the result.
 //!
 //! `boundary` runs Rust code on behalf of PHP. If that code fails, it raises the error in PHP and returns `None`.
 
 use std::cell::RefCell;
 use std::ffi::{CStr, OsStr};
 use std::os::unix::ffi::OsStrExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use cfgstore_link_values::notes::{Event, file_version};
-use cfgstore_links::LinkedPath;
-use cfgstore_links::deployment::is_same_file;
-use cfgstore_links::dotenv::{self, DirectReader};
+use cfgstore_links::{Link, Role, dotenv};
+use ext_php_rs::ffi;
 use ext_php_rs::types::Zval;
 use ext_php_rs::zend::ExecuteData;
 
-use super::declared::VariableSet;
+use super::edited_file::{Refusal, WrittenFile};
+use super::facts::STARTUP_ENV;
 use super::hooks::OriginalFn;
 use super::sys::{self, Handler};
-use super::{left_out, notes, wording};
-use crate::engine::{arguments, zval};
+use super::{applied_edits, left_out, wording};
+use crate::engine::{self, arguments, zval};
 use crate::failure::{Result, boundary, ignore_panic};
 use crate::module::globals;
 
-/// A script lies at most so many folders below its application.
-const MAX_SCRIPT_DEPTH: usize = 5;
 const MAX_TRACKED_FILES: usize = 8;
 
 /// The functions that write a whole file, with their wrappers. In `write_hook::<INDEX, POSITION>`, `INDEX` is the
@@ -37,23 +33,51 @@ const WRITE_FUNCTIONS: [(&CStr, Handler); 3] = [
     (c"rename", write_hook::<1, 1>),
     (c"copy", write_hook::<2, 1>),
 ];
-/// The indexes of `file_put_contents()` and `rename()` in [`WRITE_FUNCTIONS`].
+/// The indexes of `file_put_contents()`, `rename()` and `copy()` in [`WRITE_FUNCTIONS`].
 const PUT_CONTENTS_INDEX: usize = 0;
 const RENAME_INDEX: usize = 1;
+const COPY_INDEX: usize = 2;
 static ORIGINALS: [OriginalFn<Handler>; WRITE_FUNCTIONS.len()] =
     [const { OriginalFn::new() }; WRITE_FUNCTIONS.len()];
 static ORIGINAL_FOPEN: OriginalFn<Handler> = OriginalFn::new();
+/// The functions that write or close a stream, with their wrappers.
+const STREAM_FUNCTIONS: [(&CStr, Handler); 3] = [
+    (c"fwrite", stream_hook::<0, false>),
+    (c"fputs", stream_hook::<1, false>),
+    (c"fclose", stream_hook::<2, true>),
+];
+static STREAM_ORIGINALS: [OriginalFn<Handler>; STREAM_FUNCTIONS.len()] =
+    [const { OriginalFn::new() }; STREAM_FUNCTIONS.len()];
 
 /// The running request's writes.
 #[derive(Default)]
 pub struct EditTracker {
-    /// The dotenv files that are being written, each with its assignments from before the write.
-    dotenv_files: RefCell<Vec<(PathBuf, Assignments)>>,
+    /// The files that it has written, and that are named like dotenv files.
+    dotenv_files: RefCell<Vec<TrackedFile>>,
     /// The path that `file_put_contents()` has written last.
     last_written: RefCell<Vec<u8>>,
 }
 
-type Assignments = std::collections::BTreeMap<String, dotenv::DotenvLine>;
+struct TrackedFile {
+    written: WrittenFile,
+    /// The address of the resource through which the script is writing it.
+    stream: Option<usize>,
+    /// Why a write to that stream has failed. The file is put back when the stream is closed.
+    refusal: Option<Refusal>,
+    /// Whether a request has written it, and has changed none of its variables.
+    is_unchanged: bool,
+}
+
+/// A step in the writing of a file.
+#[derive(Clone, Copy, PartialEq)]
+enum Step {
+    /// A stream has got some of the content.
+    Part,
+    /// The content is complete.
+    Whole,
+    /// It is a copy of another file.
+    Copied,
+}
 
 /// Installs the wrappers.
 ///
@@ -63,6 +87,9 @@ pub unsafe fn wrap_functions() {
     // SAFETY: the names are C strings.
     unsafe {
         for (original, (name, wrapper)) in ORIGINALS.iter().zip(WRITE_FUNCTIONS) {
+            original.wrap(sys::cfg_function_handler(name.as_ptr()), wrapper);
+        }
+        for (original, (name, wrapper)) in STREAM_ORIGINALS.iter().zip(STREAM_FUNCTIONS) {
             original.wrap(sys::cfg_function_handler(name.as_ptr()), wrapper);
         }
         ORIGINAL_FOPEN.wrap(sys::cfg_function_handler(c"fopen".as_ptr()), fopen_hook);
@@ -106,16 +133,20 @@ unsafe extern "C" fn write_hook<const INDEX: usize, const POSITION: usize>(
     let env = &globals().env;
     // SAFETY: the arguments are the engine's.
     unsafe {
-        let is_dotenv = match text_argument(frame, POSITION) {
-            Some(path) => env.edits.before_write(path),
-            None => false,
-        };
+        let tracked = text_argument(frame, POSITION).and_then(|path| env.edits.before_write(path));
         ORIGINALS[INDEX].get()(frame, result);
 
-        if is_dotenv {
-            boundary(|| env.edits.report_ignored_edits());
+        if let Some(position) = tracked {
+            let step = if INDEX == COPY_INDEX {
+                Step::Copied
+            } else {
+                Step::Whole
+            };
+            if (*result).is_true() || (*result).is_long() {
+                boundary(|| env.edits.after_write(position, step, &mut *result));
+            }
         } else if let Some(path) = text_argument(frame, POSITION)
-            && zval::type_of(&*result) != ext_php_rs::ffi::IS_FALSE
+            && zval::type_of(&*result) != ffi::IS_FALSE
         {
             // Only a file that this request has written is known to have the present values. Laravel writes its cache
             // in place, or renames a temporary file. Any other move or copy may put an older cache in place.
@@ -134,124 +165,204 @@ unsafe extern "C" fn write_hook<const INDEX: usize, const POSITION: usize>(
     }
 }
 
-/// Wraps `fopen()`. The script writes only later, so the end of the request compares the file.
+/// Wraps `fopen()`. The script writes only later, so this remembers the stream.
 unsafe extern "C" fn fopen_hook(frame: *mut ExecuteData, result: *mut Zval) {
     const PATH_ARGUMENT: usize = 0;
     const MODE_ARGUMENT: usize = 1;
     // SAFETY: the arguments are the engine's.
     unsafe {
         let is_for_writing = |mode: &[u8]| !mode.starts_with(b"r") || mode.contains(&b'+');
-        if text_argument(frame, MODE_ARGUMENT).is_some_and(is_for_writing)
-            && let Some(path) = text_argument(frame, PATH_ARGUMENT)
-        {
-            globals().env.edits.before_write(path);
+        let edits = &globals().env.edits;
+        let mut tracked = None;
+        if text_argument(frame, MODE_ARGUMENT).is_some_and(is_for_writing) {
+            tracked = text_argument(frame, PATH_ARGUMENT).and_then(|path| edits.before_write(path));
         }
         ORIGINAL_FOPEN.get()(frame, result);
+
+        if let Some(position) = tracked
+            && let Some(stream) = (*result).resource()
+            && let Some(file) = edits.dotenv_files.borrow_mut().get_mut(position)
+        {
+            file.stream = Some(stream.addr());
+        }
+    }
+}
+
+/// Wraps one of [`STREAM_FUNCTIONS`].
+unsafe extern "C" fn stream_hook<const INDEX: usize, const CLOSES: bool>(
+    frame: *mut ExecuteData,
+    result: *mut Zval,
+) {
+    let edits = &globals().env.edits;
+    // SAFETY: the arguments are the engine's.
+    unsafe {
+        if edits.dotenv_files.borrow().is_empty() {
+            return STREAM_ORIGINALS[INDEX].get()(frame, result);
+        }
+        let stream = arguments::of_frame(&mut *frame).first().and_then(Zval::resource);
+        STREAM_ORIGINALS[INDEX].get()(frame, result);
+
+        let Some(stream) = stream else { return };
+        let is_its_file = |file: &TrackedFile| file.stream == Some(stream.addr());
+        let tracked = edits.dotenv_files.borrow().iter().position(is_its_file);
+        if let Some(position) = tracked {
+            let step = if CLOSES { Step::Whole } else { Step::Part };
+            if CLOSES {
+                edits.dotenv_files.borrow_mut()[position].stream = None;
+            }
+            boundary(|| edits.after_write(position, step, &mut *result));
+        }
     }
 }
 
 impl EditTracker {
+    /// Judges the streams that the script has not closed itself.
     #[inline]
     pub fn end_request(&self) {
         self.last_written.borrow_mut().clear();
+        if !self.dotenv_files.borrow().is_empty() {
+            for file in self.dotenv_files.take() {
+                // No script is left that a failure to log could stop.
+                ignore_panic(|| _ = file.finish());
+            }
+        }
     }
 
-    /// Remembers the lines of a file that is about to be written. Returns whether it is named like a dotenv file.
+    /// Remembers a file that is about to be written, if it is named like a dotenv file. Returns its position.
     #[inline]
-    fn before_write(&self, path: &[u8]) -> bool {
-        let mut is_dotenv = false;
+    fn before_write(&self, path: &[u8]) -> Option<usize> {
+        let mut position = None;
         ignore_panic(|| {
-            is_dotenv = may_be_dotenv(path);
-            if is_dotenv {
-                self.snapshot_file(as_path(path));
+            if may_be_dotenv(path) {
+                position = self.track(as_path(path.strip_prefix(b"file://").unwrap_or(path)));
             }
         });
-        is_dotenv
+        position
     }
 
-    /// Reads the present assignments of a file, unless it is remembered already or too many others are.
     #[cold]
-    fn snapshot_file(&self, path: &Path) {
-        let (Ok(file), Some(variable_set)) = (std::path::absolute(path), globals().env.variable_set()) else {
-            return;
-        };
-        let mut tracked = self.dotenv_files.borrow_mut();
-        if tracked.len() < MAX_TRACKED_FILES && tracked.iter().all(|(known, _)| *known != file) {
-            let before = dotenv::read_last_assignments(
-                &DirectReader,
-                std::slice::from_ref(&file),
-                &variable_set.values(),
-            );
-            tracked.push((file, before));
+    fn track(&self, path: &Path) -> Option<usize> {
+        let path = std::path::absolute(path).ok()?;
+        let mut files = self.dotenv_files.borrow_mut();
+        let known = files.iter().position(|file| file.written.path == path);
+        if known.is_none() {
+            // A temporary file that has been renamed makes room.
+            if files.len() >= MAX_TRACKED_FILES {
+                files.retain(|file| file.written.path.exists());
+            }
+            if files.len() >= MAX_TRACKED_FILES {
+                return None;
+            }
+            files.push(TrackedFile {
+                written: WrittenFile::new(path),
+                stream: None,
+                refusal: None,
+                is_unchanged: false,
+            });
+        }
+        let position = known.unwrap_or(files.len() - 1);
+        // What an unclosed stream has written is judged together with this write.
+        if files[position].stream.is_none() {
+            files[position].written.begin_write();
+        }
+        Some(position)
+    }
+
+    /// Judges a write, and makes its function fail if it is refused.
+    #[cold]
+    fn after_write(&self, position: usize, step: Step, result: &mut Zval) -> Result {
+        // PHP code may run meanwhile, such as an error handler that writes a file, so nothing stays borrowed.
+        let mut files = self.dotenv_files.take();
+        let judged = files.get_mut(position).map(|file| file.judge(step));
+        self.dotenv_files.replace(files);
+
+        match judged.transpose()?.flatten() {
+            Some(refusal) => {
+                result.set_bool(false);
+                engine::warn(ffi::E_WARNING, refusal)
+            }
+            None if step == Step::Part => Ok(()),
+            None => globals().env.follow_edits(),
         }
     }
+}
 
-    /// Compares the remembered files with what they have now, and reports the edits that have no effect.
-    #[inline]
-    pub fn report_ignored_edits(&self) -> Result {
-        if self.dotenv_files.borrow().is_empty() {
+impl TrackedFile {
+    /// Records, undoes or reports what has been written. Returns the message if the write is refused.
+    fn judge(&mut self, step: Step) -> Result<Option<String>> {
+        let env = &globals().env;
+        let Some((linked_path, stored)) = env.granted_path().zip(env.stored_set()) else {
+            return Ok(None);
+        };
+        let link = &linked_path.link;
+        let files = env.applied_edits.dotenv_files(&linked_path, &stored);
+        let Some(edit) = self.written.compare(files, link, &stored) else {
+            return Ok(None);
+        };
+
+        // A request that copies a missing file from its sample has chosen none of the values.
+        let applies = serves_requests() && (step != Step::Copied || self.written.has_existed());
+        let mut refusal = self.refusal.take();
+        if applies && refusal.is_none() {
+            refusal = edit.find_refusal(step != Step::Part);
+        }
+        if step == Step::Part {
+            let message = refusal.as_ref().map(|refusal| self.describe(link, refusal));
+            self.refusal = refusal;
+            return Ok(message);
+        }
+
+        if refusal.is_none()
+            && let Err(error) = edit.add_records(applies)
+            && applies
+        {
+            refusal = Some(Refusal::NotRecorded(error));
+        }
+        if let Some(refusal) = refusal {
+            // If this fails, the store still outranks the new lines.
+            let _ = self.written.undo();
+            applied_edits::announce_edit();
+            return Ok(Some(self.describe(link, &refusal)));
+        }
+
+        applied_edits::announce_edit();
+        edit.report_ignored_edits()?;
+        self.is_unchanged = applies && !edit.has_changed_lines;
+        Ok(None)
+    }
+
+    fn describe(&self, link: &Link, refusal: &Refusal) -> String {
+        wording::edit_refused(link, &self.written.path, refusal)
+    }
+
+    /// Runs at the end of the request.
+    #[cold]
+    fn finish(mut self) -> Result {
+        let env = &globals().env;
+        let Some((linked_path, stored)) = env.granted_path().zip(env.stored_set()) else {
+            return Ok(());
+        };
+        if self.stream.is_some() {
+            if let Some(refusal) = self.judge(Step::Whole)? {
+                return left_out::log_error(refusal);
+            }
+            env.applied_edits.reload(&linked_path, &stored);
+        }
+
+        if !self.is_unchanged {
             return Ok(());
         }
-        let env = &globals().env;
-        for (file, before) in self.dotenv_files.take() {
-            if let Some((linked_path, variable_set)) = env.granted_path().zip(env.variable_set()) {
-                report_file_edits(&linked_path, &variable_set, &file, &before)?;
-            }
-        }
-        Ok(())
+        let files = env.applied_edits.dotenv_files(&linked_path, &stored);
+        let edit = self.written.compare(files, &linked_path.link, &stored);
+        edit.map_or(Ok(()), |edit| edit.report_outdated_lines())
     }
 }
 
-/// Names the variables whose lines were edited in a file, if the link outranks them.
-#[cold]
-fn report_file_edits(
-    linked_path: &LinkedPath,
-    variable_set: &VariableSet,
-    written: &Path,
-    before: &Assignments,
-) -> Result {
-    let Some((files, file)) = find_written_dotenv(linked_path, variable_set, written) else {
-        return Ok(());
-    };
-    let stored = variable_set.values();
-    let names =
-        dotenv::find_ignored_lines(&DirectReader, &files, &stored, &variable_set.secrets).remove(&file);
-    let names = names.unwrap_or_default();
-
-    // The status names all ignored lines of the file, but the log only those that this edit has changed.
-    let after = dotenv::read_last_assignments(&DirectReader, std::slice::from_ref(&file), &stored);
-    let value_in = |lines: &Assignments, name: &str| lines.get(name).map(|line| line.value.clone());
-    let is_edited = |name: &&str| value_in(before, name) != value_in(&after, name);
-    let edited = Vec::from_iter(names.iter().map(String::as_str).filter(is_edited));
-    if edited.is_empty() {
-        return Ok(());
-    }
-
-    let line = wording::edit_overridden(&linked_path.link, &file, &edited);
-    let event = Event::Edited {
-        version: file_version(&file).unwrap_or_default(),
-        revision: globals().registry.scope_of_default_store()?.store.revision(),
-        file,
-        names,
-    };
-    notes::save_note(&linked_path.link, event);
-    left_out::log_error(line)
-}
-
-/// Returns the dotenv files of the script's application, and the one among them that was written. It tries each folder
-/// above the script as the application, and returns `None` if none loads that file.
-fn find_written_dotenv(
-    linked_path: &LinkedPath,
-    variable_set: &VariableSet,
-    written: &Path,
-) -> Option<(Vec<PathBuf>, PathBuf)> {
-    linked_path
-        .path
-        .ancestors()
-        .take(MAX_SCRIPT_DEPTH)
-        .find_map(|application| {
-            let files = dotenv::loaded_files(&DirectReader, application, variable_set.app_env.as_deref());
-            let file = files.iter().find(|file| is_same_file(file, written))?.clone();
-            Some((files, file))
-        })
+/// Returns whether the script answers web requests. The workers of Octane and RoadRunner do so as commands.
+fn serves_requests() -> bool {
+    let command = globals().env.command.borrow().clone();
+    command.is_none_or(|command| {
+        let role = Role::of(&command, &STARTUP_ENV);
+        matches!(role, Role::Octane | Role::OctaneSwoole | Role::RoadRunner)
+    })
 }

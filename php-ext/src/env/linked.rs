@@ -18,11 +18,13 @@ use cfgstore_links::{
     Decision, LinkOutcome, LinkedPath, NO_CHILDREN, PhpCommand, Program, Reason, SWITCH_VARIABLE,
     decide_link, dotenv, log_line, mark,
 };
+use ext_php_rs::ffi;
 use ext_php_rs::types::ZendHashTable;
 
 use super::declared::{CommandAdjustments, VariableSet};
 use super::facts::{self, SAPI, Sapi};
-use super::{Environment, cache, config_cache, hooks, left_out, usage, wording};
+use super::{Environment, cache, config_cache, hooks, left_out, merge_into_array, sys, usage, wording};
+use crate::engine::protect;
 use crate::failure::Result;
 
 impl Environment {
@@ -83,6 +85,50 @@ impl Environment {
         self.variable_set.borrow().clone()
     }
 
+    /// Returns the same without the edits of the application's settings page.
+    pub(super) fn stored_set(&self) -> Option<Rc<VariableSet>> {
+        self.stored_set.borrow().clone()
+    }
+
+    /// Gives the running script the values that it has just saved in a dotenv file. It may go on to build a cache of them.
+    #[cold]
+    pub(super) fn follow_edits(&self) -> Result {
+        let (Some(linked_path), Some(stored), Some(previous)) =
+            (self.granted_path(), self.stored_set(), self.variable_set())
+        else {
+            return Ok(());
+        };
+        let edits = self.applied_edits.reload(&linked_path, &stored);
+        let present = match edits.and_then(|edits| edits.applied.clone()) {
+            Some(applied) => {
+                let allowed = self.allowed.borrow().clone();
+                let adjustments = CommandAdjustments::default();
+                (self.environment_cache).read(&linked_path.link, &allowed, &adjustments, Some(&applied))?
+            }
+            None => stored,
+        };
+
+        let previous_values = previous.values();
+        let mut changed = present.values();
+        changed.retain(|name, value| previous_values.get(name) != Some(value));
+        self.variable_set.replace(Some(present));
+        if changed.is_empty() || self.table.get().is_null() {
+            return Ok(());
+        }
+        // SAFETY: each text comes with its length, the arrays are the request's, and nothing else refers to the new one.
+        protect(|| unsafe {
+            let array = ffi::_zend_new_array(0);
+            for (name, value) in &changed {
+                for table in [array, self.table.get()] {
+                    sys::cfg_set_variable(table, name.as_ptr(), name.len(), value.as_ptr(), value.len());
+                }
+            }
+            merge_into_array(sys::cfg_superglobal(sys::SERVER_GLOBAL), array);
+            merge_into_array(sys::cfg_superglobal(sys::ENV_GLOBAL), array);
+            ffi::zend_array_destroy(array);
+        })
+    }
+
     /// Handles a write of the file `written`. If that is Laravel's configuration cache and the link has
     /// `keep-config-cache`, it records which values the cache now holds. Any command or request may build that cache.
     #[cold]
@@ -137,9 +183,8 @@ impl Environment {
             empties_secrets: command.as_deref().is_some_and(symfony::dumps_variables),
             tool_site: is_tool.then_some(&linked_path.path),
         };
-        let variable_set = self
-            .environment_cache
-            .read(&linked_path.link, allowed, &adjustments)?;
+        let mut variable_set =
+            (self.environment_cache).read(&linked_path.link, allowed, &adjustments, None)?;
 
         // Only now is the stored APP_ENV known. A program that asks for another one gets nothing after all.
         if let Some(other) = decision.check_stored_app_env(variable_set.app_env.as_deref()) {
@@ -149,6 +194,17 @@ impl Environment {
             }
             let decision = self.store_decision(other);
             return self.apply_refusal(&decision);
+        }
+
+        if let Some(conflict) = &variable_set.conflict {
+            return left_out::abort_request(log_line(&conflict.message, "")).map(|()| ptr::null_mut());
+        }
+
+        let edits = self.applied_edits.begin_request(linked_path, &variable_set)?;
+        self.stored_set.replace(Some(variable_set.clone()));
+        if let Some(applied) = &edits.applied {
+            variable_set =
+                (self.environment_cache).read(&linked_path.link, allowed, &adjustments, Some(applied))?;
         }
 
         // Record which values this process has, and let a command watch for a change.

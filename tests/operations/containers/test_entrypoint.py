@@ -87,7 +87,7 @@ def test_other_programs_get_the_variables_and_tests_do_not(world, member):
     test = app_file(world, "phpunit", "<?php var_export(getenv('DB_PASSWORD'));")
     script = f'echo "$TITLE $DB_PASSWORD"; {" ".join(PHP)} {test}'
     output = job(world, "sh", "-c", script, env=member.settings | {"TITLE": "Own"})
-    assert "also sets TITLE" in output and output.endswith("Own swordfish\nfalse")
+    assert "own TITLE differs" in output and output.endswith("Own swordfish\nfalse")
 
 
 def test_a_container_without_the_entrypoint_has_its_environment_and_leaves_a_usable_volume(world):
@@ -409,7 +409,7 @@ def test_env_run_keeps_or_names_what_the_container_sets(world):
     member.ctl("env", "set", "shop/prod", "URL=db/${TITLE}")
     member.ctl("env", "create", "shop/other")
     member.ctl("env", "set", "shop/other", "TITLE=Other")
-    options = {"env": member.settings | {"TITLE": "Own"}, "volume": folder(world)}
+    options = {"env": member.settings | {"TITLE": "Own", "CFGSTORE_OWN_VARIABLES": "TITLE"}, "volume": folder(world)}
     show = "--", "sh", "-c", 'echo "$TITLE,$URL"'
     assert job(world, "cfgctl", "env", "run", "shop/prod", *show, **options).endswith("Own,db/Own\n")
     assert job(world, "cfgctl", "env", "run", "shop/other", *show, **options).endswith("container's TITLE\nOther,\n")

@@ -91,12 +91,11 @@ def test_the_status_and_the_log_name_what_keeps_a_worker_on_old_values(world, en
     project = compose(engine, Shop(world, without="RUN docker-php-ext-install pcntl"))
     store, settings = project["store"], project.services["scheduler"]["environment"]
     project["worker"].container.until("docker-php-ext-install pcntl")
-    scheduler = project.create("scheduler", environment=settings | VARIABLES).container.until("also sets")
-    assert "differs" not in scheduler.log()
+    scheduler = project.create("scheduler", environment=settings | VARIABLES | {"DB_PASSWORD": "old"}).container
+    scheduler.until("own DB_PASSWORD differs")
     store.ctl("env", "set", "shop/prod", "MAIL_FROM_NAME=Second", "DB_PASSWORD=rotated")
-    scheduler.until("own DB_PASSWORD, MAIL_FROM_NAME differs")
     project["worker"].container.until("lacks pcntl")
-    eventually(lambda: all(it in status(store) for it in ("pcntl", "own DB_PASSWORD, MAIL_FROM_NAME instead")))
+    eventually(lambda: all(it in status(store) for it in ("pcntl", "own DB_PASSWORD instead")))
 
 
 def test_the_demos_file_runs_laravel_with_its_own_key_and_health_check(world, engine):

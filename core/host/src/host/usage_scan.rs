@@ -21,7 +21,6 @@ use cfgstore_link_values::{
 use cfgstore_links::Link;
 use cfgstore_links::file::{self, RELOAD_INTERVAL_MS};
 use cfgstore_mirror::Snapshot;
-use cfgstore_os::service_links::is_set_by_service;
 use cfgstore_proto::cfgstore::v1::EnvironmentUsage;
 use cfgstore_releases::canary_key;
 use tokio::task::JoinHandle;
@@ -52,9 +51,6 @@ struct HostValues {
     /// Whether a gradual release gives some requests other values.
     has_release: bool,
     has_secrets: bool,
-    /// Whether a variable has a name that Kubernetes also sets for a service, such as `REDIS_PORT`. The server can
-    /// detect such a collision for a container's command, because both have the same process environment.
-    has_service_link: bool,
     /// The fingerprint of the values in the store, without the overrides.
     stored: Fingerprint,
     /// When a scan first saw these values.
@@ -176,10 +172,6 @@ impl Observations<'_> {
             .survey
             .usage(name, values.stored, values.overrides, &own_links);
         laggards.extend(usage.laggards);
-        // `OwnVariables` means that a process's own environment outranks stored values. Kubernetes may be why.
-        for laggard in &mut laggards {
-            laggard.has_service_link = values.has_service_link && laggard.cause() == Cause::OwnVariables;
-        }
         EnvironmentUsage { laggards, ..usage }
     }
 }
@@ -269,9 +261,6 @@ impl HostValues {
             overrides,
             has_release,
             has_secrets: entries.iter().any(|entry| is_managed(entry.value)),
-            has_service_link: entries
-                .iter()
-                .any(|entry| is_set_by_service(&String::from_utf8_lossy(&entry.key[folder.len()..]))),
             stored: Fingerprint::of_entries(name, entries.iter().map(|entry| (entry.key, entry.value))),
             since: Instant::now(),
         })

@@ -36,11 +36,6 @@ pub enum ContainerFact {
         /// How long the agent may try to tell the cluster that the container ends.
         sign_off_ms: u64,
     },
-    /// PHP has started below the entrypoint, and so with the container's own variables.
-    PhpStarted {
-        /// Whether it is a web server, whose requests get the stored ones anyway.
-        is_server: bool,
-    },
     /// The configuration of a PHP below the entrypoint names a variable, as in `${NAME}`.
     Expanded {
         /// The variable.
@@ -51,10 +46,8 @@ pub enum ContainerFact {
     OldSettings {
         /// The variables, separated by commas. It is empty if there are none.
         names: String,
-        /// The changed variables that no restart renews, because the container sets them itself.
-        own_names: String,
     },
-    /// The container itself gives other values to some stored variables. This fact is not stored as JSON.
+    /// The container was started with other values for some stored variables. This fact is not stored as JSON.
     #[serde(skip)]
     OwnVariables {
         /// Their environment.
@@ -67,10 +60,7 @@ pub enum ContainerFact {
 impl ContainerFact {
     /// Returns whether PHP writes it. Only the entrypoint may write the others.
     pub(super) fn is_from_php(&self) -> bool {
-        matches!(
-            self,
-            ContainerFact::PhpStarted { .. } | ContainerFact::Expanded { .. }
-        )
+        matches!(self, ContainerFact::Expanded { .. })
     }
 
     /// Returns what the fact is about. A new fact replaces an earlier one with the same subject.
@@ -79,7 +69,6 @@ impl ContainerFact {
             ContainerFact::Launched { .. } => "launched".into(),
             ContainerFact::WorkerFailed { .. } | ContainerFact::WorkerLeft { .. } => "ended".into(),
             ContainerFact::Stopping { .. } => "stopping".into(),
-            ContainerFact::PhpStarted { is_server } => format!("php_started {is_server}"),
             ContainerFact::Expanded { name } => format!("expanded {name}"),
             ContainerFact::OldSettings { .. } => "old_settings".into(),
             ContainerFact::OwnVariables { .. } => "own_variables".into(),
@@ -142,21 +131,8 @@ impl Notes {
     /// separated by commas. Returns `None` if there are none.
     pub(crate) fn outdated_setting_variables(&self, tag: EnvironmentTag) -> Option<&str> {
         self.facts().find_map(|(note, fact)| match fact {
-            ContainerFact::OldSettings { names, .. } if !names.is_empty() && note.tag() == Some(tag) => {
+            ContainerFact::OldSettings { names } if !names.is_empty() && note.tag() == Some(tag) => {
                 Some(names.as_str())
-            }
-            _ => None,
-        })
-    }
-
-    /// Returns the [expanded](Notes::expanded_variables) variables that have changed in an environment, but
-    /// for which the container sets its own values.
-    pub(crate) fn overridden_setting_variables(&self, tag: EnvironmentTag) -> Option<&str> {
-        self.facts().find_map(|(note, fact)| match fact {
-            ContainerFact::OldSettings { own_names, .. }
-                if !own_names.is_empty() && note.tag() == Some(tag) =>
-            {
-                Some(own_names.as_str())
             }
             _ => None,
         })
@@ -170,15 +146,6 @@ impl Notes {
             }
             _ => None,
         })
-    }
-
-    /// Returns whether the PHP that has started last is a web server, or `None` until one has started.
-    pub fn was_last_php_a_server(&self) -> Option<bool> {
-        let starts = self.facts().filter_map(|(note, fact)| match fact {
-            ContainerFact::PhpStarted { is_server } => Some((note.boot_ms, *is_server)),
-            _ => None,
-        });
-        starts.max().map(|(_, is_server)| is_server)
     }
 
     /// Returns whether the container is still waiting for a queue worker to show that it works with the values of an

@@ -53,7 +53,7 @@ pub enum Event {
     Worker(WorkerStatus),
     /// Something that concerns a whole container.
     Container(ContainerFact),
-    /// A process has edited a dotenv file, but the new lines have no effect, because the link's variables outrank them.
+    /// A process has given stored variables other values in a dotenv file.
     Edited {
         /// The file.
         file: PathBuf,
@@ -63,6 +63,9 @@ pub enum Event {
         revision: i64,
         /// The names in those lines.
         names: Vec<String>,
+        /// Whether the site gets these values, as after the edit of a settings page.
+        #[serde(default)]
+        is_applied: bool,
     },
     /// Requests keep their cached configuration, because the application does not start with its dotenv file.
     Broken {
@@ -134,7 +137,10 @@ impl Note {
             Event::Served { server, .. } => format!("served {server}"),
             Event::Worker(worker) => format!("worker {}", worker.seat),
             Event::Container(fact) => fact.dedup_key(),
-            Event::Edited { file, .. } => format!("edited {}", file.display()),
+            Event::Edited { file, is_applied, .. } => {
+                let kind = if *is_applied { "applied" } else { "edited" };
+                format!("{kind} {}", file.display())
+            }
             Event::Broken { file, .. } => format!("broken {}", file.display()),
             Event::OwnCache { .. } => "own_cache".into(),
         };

@@ -47,6 +47,8 @@ pub enum KeepReason {
     Default,
     /// The store does not give the site this variable.
     Unstored,
+    /// The application's settings page has given it another value than the store has.
+    Edited,
     /// The store has never had the line's value.
     UnknownValue,
 }
@@ -57,7 +59,11 @@ impl KeepReason {
     fn has_effect(self) -> bool {
         matches!(
             self,
-            KeepReason::Unstored | KeepReason::ForBuild | KeepReason::ForCompose | KeepReason::Referred
+            KeepReason::Unstored
+                | KeepReason::ForBuild
+                | KeepReason::ForCompose
+                | KeepReason::Referred
+                | KeepReason::Edited
         )
     }
 }
@@ -277,7 +283,11 @@ impl SiteFiles<'_> {
 }
 
 /// Returns the folders in which a Compose project may use the dotenv file with the real path `file`.
-pub(super) fn compose_folders<'a>(copies: &'a [PathBuf], site: &'a SiteRecord, file: &'a Path) -> Vec<&'a Path> {
+pub(super) fn compose_folders<'a>(
+    copies: &'a [PathBuf],
+    site: &'a SiteRecord,
+    file: &'a Path,
+) -> Vec<&'a Path> {
     let mut folders = BTreeSet::from_iter(copies.iter().map(PathBuf::as_path));
     folders.insert(&site.root);
     folders.extend(file.parent());
@@ -417,6 +427,7 @@ impl DotenvFile {
         needs: &ContainerNeeds,
         resolved_value: impl Fn(&str) -> Option<String>,
     ) {
+        let text = String::from_utf8_lossy(&self.content.bytes);
         for (name, pieces) in &self.lines {
             let has_references = pieces
                 .iter()
@@ -437,6 +448,10 @@ impl DotenvFile {
                 Some(KeepReason::AppEnv)
             } else if name == "DB_CONNECTION" {
                 Some(KeepReason::DatabaseDriver)
+            } else if dotenv::has_edit_record(&text, name)
+                && resolved_value(name).as_ref() != stored_values.present.get(name)
+            {
+                Some(KeepReason::Edited)
             } else if self.is_default(name, pieces) {
                 Some(KeepReason::Default)
             } else if !stored_values.contains_value(name, pieces, resolved) {

@@ -27,7 +27,7 @@ use crate::access::{Launcher, SiteReader, writer};
 use crate::application::printing::{format_dotenv_line, sort_by_dependencies};
 use crate::application::{DotenvSources, load_values_from};
 use crate::host_server::{missing_copy_error, with_host_copy};
-use crate::link::{HostServers, linked_user_ids};
+use crate::link::{HostServers, linked_user_ids, with_site_edits};
 use crate::php::opcache;
 
 /// A command does not wait longer than this for opcache.
@@ -96,11 +96,12 @@ pub struct FileRestorer<'a> {
 }
 
 impl<'a> FileRestorer<'a> {
-    /// Reads the variables that the site has now, including this host's overrides.
+    /// Reads the variables that the site has now, including this host's overrides and its own edits.
     pub fn new(site: &'a LinkedSite, store: &Options, timeout: Duration) -> Result<FileRestorer<'a>, Error> {
         let name: &Name = &site.environment;
         let read = |source: &mut Source| source.environment(name).map(|(variables, _basis)| variables);
         let encrypted = with_host_copy(store.clone(), read).ok_or_else(|| missing_copy_error(name))??;
+        let encrypted = with_site_edits(&site.links[0], encrypted)?;
 
         let mut texts = BTreeMap::new();
         for (variable, stored) in &encrypted.stored {

@@ -5,10 +5,12 @@
 //! A *link* gives a stored environment's variables to the PHP scripts in a directory. For a linked program, the shell's
 //! value wins over the stored one, and that wins over the web server's and the files'.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use cfgstore_config_cache::CacheReports;
+use cfgstore_link_values::container_variables::ContainerVariables;
+use cfgstore_link_values::edits::find_applied_edits;
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::dotenv::{self, DotenvLine, Values};
 use cfgstore_links::frameworks::composer::VENDOR;
@@ -167,11 +169,15 @@ impl<'a> SourceComparer<'a> {
         });
         if overwriting.is_empty() {
             let files = dotenv::loaded_files(&self.site_reader, application, stored.app_env());
-            for (file, names) in
+            let edited = self.edited_names(&files);
+            for (file, mut names) in
                 dotenv::find_ignored_lines(&self.site_reader, &files, &stored.values, &stored.secrets)
             {
-                let file = file.display().to_string();
-                answer.ignored.push(IgnoredLines { file, names });
+                names.retain(|name| !edited.contains(name));
+                if !names.is_empty() {
+                    let file = file.display().to_string();
+                    answer.ignored.push(IgnoredLines { file, names });
+                }
             }
         }
         answer.notes.extend(
@@ -206,10 +212,29 @@ impl<'a> SourceComparer<'a> {
         );
     }
 
+    /// Returns the stored variables that a linked program has from these `files`, because its settings page has edited them.
+    fn edited_names(&self, files: &[PathBuf]) -> Vec<String> {
+        if self.decision.granted_path().is_none() {
+            return Vec::new();
+        }
+        let stored = self.stored;
+        let applied = find_applied_edits(&self.site_reader, files, &stored.values, &stored.editable);
+        applied.into_values().flat_map(BTreeMap::into_keys).collect()
+    }
+
     /// Returns the value that the caller's shell would give the program.
     fn of_shell(&self, name: &str) -> Option<String> {
         if self.question.runs_as_caller() {
-            self.question.process.shell_override(name)
+            let environment = self
+                .decision
+                .link()
+                .and_then(|link| link.environment().parse().ok());
+            let container = environment
+                .as_ref()
+                .and_then(ContainerVariables::read)
+                .unwrap_or_default();
+            let own = container.own_value(&self.question.process, name);
+            own.or_else(|| container.exempt.get(name).cloned())
         } else {
             None
         }
@@ -223,10 +248,14 @@ impl<'a> SourceComparer<'a> {
             return;
         }
 
+        let files = BTreeSet::from_iter(lines.values().map(|line| line.file.clone()));
+        let edited = self.edited_names(&Vec::from_iter(files));
         for name in &stored.names {
             // Unlike a link, `cfgctl env run` replaces the shell's values.
             if self.decision.granted_path().is_some() && self.of_shell(name).is_some() {
                 answer.from_shell.push(name.clone());
+            } else if edited.contains(name) {
+                answer.from_files.push(name.clone());
             } else {
                 answer.names.push(name.clone());
             }
@@ -301,6 +330,15 @@ impl<'a> SourceComparer<'a> {
             && (shell_wins || !is_from_store)
         {
             sources.push(source("the shell".into(), Some(&value)));
+        }
+
+        // The line that a settings page has edited comes before the store.
+        let mut in_files = in_files.into_iter();
+        if is_from_store
+            && answer.from_files.contains(&name)
+            && let Some(DotenvLine { file, value }) = in_files.next()
+        {
+            sources.push(source(file.display().to_string(), value.as_ref()));
         }
 
         if let Some(environment) = answer.environment.clone() {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cfgstore_client::environment::{self, Name};
 use cfgstore_client::{Error, ErrorKind, Options};
+use cfgstore_link_values::edits::EditableVariables;
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::dotenv::Values;
 use cfgstore_local::Source;
@@ -22,6 +23,8 @@ pub(super) struct StoredEnvironment {
     pub secrets: BTreeSet<String>,
     /// The variables that this host overrides.
     pub overridden: Vec<String>,
+    /// The variables that a settings page can change.
+    pub editable: EditableVariables,
     /// The values that the caller can decrypt. They serve only for comparisons, and are never printed.
     pub values: Values,
     /// The texts that are safe to print. Their references are not resolved, because one may lead to a secret.
@@ -91,6 +94,7 @@ impl StoredEnvironment {
             .variables_in(basis, environment)?
             .overridden_by(&source.overrides(environment)?)?;
         self.overridden.clone_from(&variables.overridden);
+        self.editable = variables.editable();
         self.notes = value_notes(environment, basis, &variables);
 
         // First take the names and the plain values. They need no encryption key, and so stay if the decryption below

@@ -4,19 +4,24 @@
 //! A *link* gives an environment's variables to the PHP scripts in a directory. A site that was linked with `env setup`
 //! also has a [`SiteRecord`], which names its dotenv files.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use cfgstore_client::Error;
 use cfgstore_import::APP_ENV;
-use cfgstore_links::{Link, dotenv};
-use cfgstore_local::environment::ResolvedEnvironment;
+use cfgstore_link_values::edits::{EditableVariables, find_applied_edits};
+use cfgstore_links::Link;
+use cfgstore_links::dotenv::{self, Values};
+use cfgstore_local::environment::{ResolvedEnvironment, Variables};
 
 use super::finding::collect_non_empty;
 use super::folders::{live_copy, search_directory_of};
-use crate::access::SiteReader;
+use crate::access::{SiteReader, resolve_path};
 use crate::application::SiteRecord;
 
 /// A way in which an edit of a dotenv file, or of the store, may not reach the application.
 pub enum IneffectiveEdit {
+    /// The application has edited these lines, which outrank the store.
+    Applied { file: PathBuf, names: Vec<String> },
     /// The link outranks these lines.
     Ignored { file: PathBuf, names: Vec<String> },
     /// This user may not read the file.
@@ -25,36 +30,70 @@ pub enum IneffectiveEdit {
     Hidden { site: PathBuf, names: Vec<String> },
 }
 
+/// Returns the recorded dotenv files of an application if they are fixed, and otherwise those of the stored `APP_ENV`.
+fn find_files(
+    reader: &SiteReader,
+    application: &Path,
+    record: Option<&SiteRecord>,
+    stored: &Values,
+) -> Vec<PathBuf> {
+    match record {
+        Some(record) if !record.has_usual_files => {
+            let named = record.files.iter().map(|name| application.join(name));
+            named.filter(|file| file.is_file()).collect()
+        }
+        _ => dotenv::loaded_files(reader, application, stored.get(APP_ENV).map(String::as_str)),
+    }
+}
+
+/// Returns the `variables` as a link's site has them, with the edits of its settings page.
+pub(crate) fn with_site_edits(link: &Link, variables: Variables) -> Result<Variables, Error> {
+    let Some(application) = live_copy(search_directory_of(link)) else {
+        return Ok(variables);
+    };
+    let reader = SiteReader::for_link(link);
+    let stored = variables.clone().resolve(|_, _| None)?.values;
+    let record = SiteRecord::find(&link.directory).ok().flatten();
+    let files = find_files(&reader, &application, record.as_ref(), &stored);
+    let applied = find_applied_edits(&reader, &files, &stored, &variables.editable());
+    Ok(variables.with_own_values(&applied.into_values().flatten().collect()))
+}
+
 /// Compares the dotenv files of the application's live copy, such as the current release, with the stored `variables`.
-pub fn find_ineffective_edits(link: &Link, variables: &ResolvedEnvironment) -> Vec<IneffectiveEdit> {
+pub fn find_ineffective_edits(
+    link: &Link,
+    variables: &ResolvedEnvironment,
+    editable: &EditableVariables,
+) -> Vec<IneffectiveEdit> {
     let Some(application) = live_copy(search_directory_of(link)) else {
         return Vec::new();
     };
     let reader = SiteReader::for_link(link);
     let stored = &variables.values;
 
-    // Use the recorded files if they are fixed. Otherwise the stored APP_ENV chooses them.
     let record = SiteRecord::find(&link.directory).ok().flatten();
-    let files = match &record {
-        Some(record) if !record.has_usual_files => {
-            let named = record.files.iter().map(|name| application.join(name));
-            named.filter(|file| file.is_file()).collect()
-        }
-        _ => dotenv::loaded_files(&reader, &application, stored.get(APP_ENV).map(String::as_str)),
-    };
+    let files = find_files(&reader, &application, record.as_ref(), stored);
 
     let unreadable = files.iter().filter(|file| !reader.can_open(file));
     let mut edits =
         Vec::from_iter(unreadable.map(|file| IneffectiveEdit::NotCompared { file: file.clone() }));
 
+    let applied = find_applied_edits(&reader, &files, stored, editable);
+    for (file, values) in &applied {
+        edits.push(IneffectiveEdit::Applied {
+            file: resolve_path(file).unwrap_or_else(|| file.clone()),
+            names: values.keys().cloned().collect(),
+        });
+    }
+
     // If the application loads its files so that they overwrite variables, no line is ignored.
     if dotenv::find_overwriting_files(&reader, &application, |name| stored.contains_key(name)).is_empty() {
-        let ignored = dotenv::find_ignored_lines(&reader, &files, stored, &variables.secrets);
-        edits.extend(
-            ignored
-                .into_iter()
-                .map(|(file, names)| IneffectiveEdit::Ignored { file, names }),
-        );
+        for (file, mut names) in dotenv::find_ignored_lines(&reader, &files, stored, &variables.secrets) {
+            names.retain(|name| applied.values().all(|values| !values.contains_key(name)));
+            if !names.is_empty() {
+                edits.push(IneffectiveEdit::Ignored { file, names });
+            }
+        }
     }
 
     if let Some(record) = record

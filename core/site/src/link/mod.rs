@@ -39,6 +39,7 @@ mod unlink;
 
 pub use admit::{Admission, admit_web_user};
 pub use config_cache::{CacheAdvice, LinkedCache, inspect_config_caches};
+pub(crate) use edits::with_site_edits;
 pub use edits::{IneffectiveEdit, find_ineffective_edits};
 pub use exposure::{AccessRoute, ExcessAccess, Exposure, RemedyStep, WebServer};
 pub use file::LinksFile;

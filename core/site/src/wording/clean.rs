@@ -43,6 +43,7 @@ impl Display for KeepReason {
             KeepReason::ForBuild => "the front end's build reads them",
             KeepReason::ForCompose => "Compose takes them from this file; if that project does not run here, add --force",
             KeepReason::Default => "they are the defaults of the committed files, which Symfony does not read beside this one",
+            KeepReason::Edited => "the application has edited them, so store or delete them yourself",
             KeepReason::Unstored => "the store does not give them",
             KeepReason::UnknownValue => "the store never had these values; it outranks them, so store or delete them yourself",
         })

@@ -23,8 +23,8 @@ pub enum FilesCommand {
     /// Run a program with the variables, which replace those of the shell
     ///
     /// A host that was granted the environment decrypts the secrets itself, also during an outage. Elsewhere, this needs
-    /// the permission to reveal them, and is audited. Under `cfgctl entrypoint`, a container's own variables outrank
-    /// those of its environment, as for any command.
+    /// the permission to reveal them, and is audited. Under `cfgctl entrypoint`, a container's own variables count
+    /// as they do for a PHP command.
     Run {
         /// The environment, such as shop/prod
         environment: Name,

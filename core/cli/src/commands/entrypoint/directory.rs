@@ -5,14 +5,15 @@
 //! *link* makes PHP's extension give an environment's variables to the scripts in a directory.
 
 use std::fs::{self, File, Permissions};
-use std::io;
-use std::os::unix::fs::{PermissionsExt, chown, symlink};
+use std::io::{self, Write};
+use std::os::unix::fs::{PermissionsExt, chown, fchown, symlink};
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::host::SHARED_MEMORY;
 use cfgstore_client::{cause, container};
+use cfgstore_link_values::container_variables::ContainerVariables;
 use cfgstore_links::{Link, file};
-use cfgstore_os::{effective_user_id, group_id, replace_public_file, try_lock};
+use cfgstore_os::{StagedFile, effective_user_id, group_id, replace_public_file, try_lock};
 
 use crate::failure::Failure;
 use crate::steps::local::path_failure;
@@ -54,25 +55,33 @@ impl ContainerDirectory {
 
     /// Creates the folder for an agent's socket and mirror. Its mode alone decides who may use them.
     pub fn create_agent_dir(&self, owner: Option<u32>, group: Option<&str>) -> Result<PathBuf, Failure> {
-        let unknown =
-            |name| Failure::invalid(cause!("the group {name:?} does not exist").hint("give its number"));
-        let group = group
-            .map(|name| group_id(name).ok_or_else(|| unknown(name)))
-            .transpose()?;
-        let mode = match (group, effective_user_id()) {
-            (Some(_), _) => 0o750,
-            // Root's container may run programs as other users, such as php-fpm's pools, so all users get access. Any
-            // other container has only one user.
-            (None, 0) => 0o755,
-            (None, _) => 0o700,
-        };
-
+        let (mode, group) = folder_access(group)?;
         let dir = self.path.join(container::AGENT);
         fs::create_dir(&dir)
             .and_then(|()| fs::set_permissions(&dir, Permissions::from_mode(mode)))
             .and_then(|()| chown(&dir, owner, group))
             .map_err(path_failure(&dir))?;
         Ok(dir)
+    }
+
+    /// Writes the variables with which the container was started, for those who may use its agent.
+    pub fn write_variables(
+        &self,
+        variables: &ContainerVariables,
+        group: Option<&str>,
+    ) -> Result<(), Failure> {
+        let (folder_mode, group) = folder_access(group)?;
+        let path = self.path.join(ContainerVariables::FILE);
+        let write = || {
+            let mut staged = StagedFile::with_suffix(&path, "~", 0o600)?;
+            staged.file.write_all(&variables.encode())?;
+            fchown(&staged.file, None, group)?;
+            staged
+                .file
+                .set_permissions(Permissions::from_mode(folder_mode & 0o644))?;
+            staged.commit()
+        };
+        write().map_err(path_failure(&path))
     }
 
     /// Writes the one `line` of settings that tells the container's programs where the store is, and a symlink to the
@@ -129,6 +138,23 @@ impl Drop for ContainerDirectory {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.path);
     }
+}
+
+/// Returns the mode and the group of a folder for the container's programs. `group` is the option of the entrypoint.
+fn folder_access(group: Option<&str>) -> Result<(u32, Option<u32>), Failure> {
+    let unknown =
+        |name| Failure::invalid(cause!("the group {name:?} does not exist").hint("give its number"));
+    let group = group
+        .map(|name| group_id(name).ok_or_else(|| unknown(name)))
+        .transpose()?;
+    let mode = match (group, effective_user_id()) {
+        (Some(_), _) => 0o750,
+        // Root's container may run programs as other users, such as php-fpm's pools, so all users get access. Any
+        // other container has only one user.
+        (None, 0) => 0o755,
+        (None, _) => 0o700,
+    };
+    Ok((mode, group))
 }
 
 /// Creates the directory, after removing abandoned ones. Returns an open handle that holds the directory's lock.

@@ -12,6 +12,7 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use cfgstore_join::Token;
+use cfgstore_link_values::container_variables::conflict_error;
 use cfgstore_link_values::{Fingerprint, UsageRecord, ValuesId};
 use cfgstore_links::deployment::list_entries;
 use cfgstore_links::dotenv::{find_overwriting_files, read_assignments, warn_of_laravel_dotenv_switch};
@@ -114,10 +115,11 @@ fn dotenv_problems(variables: &Variables, command: &[OsString]) -> Vec<String> {
 }
 
 /// Returns the variables to add to the command's process environment, or `None` if the container has opted out of its
-/// environment.
+/// environment. `conflicts` are the stored variables for which the container was started with other values.
 pub fn variables_for_command(
     link: &Link,
     mut variables: Variables,
+    conflicts: &[String],
     command: &[OsString],
 ) -> Result<Option<Variables>, Failure> {
     if !gets_variables(link, &variables)? {
@@ -129,19 +131,13 @@ pub fn variables_for_command(
         stderr::say(&format!("warning: {problem}"));
     }
 
-    // The container's own variables win, so the stored ones of those names are dropped. All but APP_ENV get a warning.
-    let mut container_names = Vec::from_iter(
-        variables
-            .keys()
-            .filter(|name| env::var_os(name).is_some())
-            .cloned(),
-    );
-    variables.retain(|name, _| !container_names.contains(name));
-    container_names.retain(|name| name != "APP_ENV");
-    if !container_names.is_empty() {
-        let names = cfgstore_common::join_abbreviated(container_names);
-        Notice::AlsoSetByContainer { names }.log();
+    // In a conflict, PHP's extension refuses a command, and lets a web server run. Without PHP, it is done here.
+    if !conflicts.is_empty() && !may_run_php(command) {
+        return Err(conflict_error(link.environment(), conflicts).into());
     }
+    // A variable that the container has already must not be marked as a stored one. Its APP_ENV always stays.
+    variables
+        .retain(|name, value| env::var_os(name).is_none_or(|own| name != "APP_ENV" && own != value.as_str()));
 
     // Add a marker variable, by which PHP's extension can tell the stored variables from the container's own.
     mark::add_marker(&mut variables);
@@ -186,6 +182,17 @@ fn gets_variables(link: &Link, variables: &Variables) -> Result<bool, Failure> {
     }
 }
 
+/// Returns whether the image has PHP, or the command names it.
+fn may_run_php(command: &[OsString]) -> bool {
+    let is_php = |file: &Path| {
+        file.file_name()
+            .is_some_and(|name| name.to_string_lossy().contains("php"))
+    };
+    let image_has_php = env::split_paths(&env::var_os("PATH").unwrap_or_default())
+        .any(|directory| list_entries(&directory).any(|file| is_php(&file)));
+    image_has_php || command.iter().map(Path::new).any(is_php)
+}
+
 /// Records that the command keeps the values of its start, so that `env status` can say when they are outdated.
 ///
 /// Returns `None` for PHP and `cfgctl env run`, which keep their own records. In an image that has PHP, no command gets
@@ -196,17 +203,8 @@ pub fn create_usage_record(
     folder: &Path,
     command: &[OsString],
 ) -> Option<UsageRecord> {
-    let is_php = |file: &Path| {
-        file.file_name()
-            .is_some_and(|name| name.to_string_lossy().contains("php"))
-    };
-    let image_has_php = env::split_paths(&env::var_os("PATH").unwrap_or_default())
-        .any(|directory| list_entries(&directory).any(|file| is_php(&file)));
-    let keeps_own_record = command
-        .iter()
-        .map(Path::new)
-        .any(|word| is_php(word) || word.ends_with("cfgctl"));
-    if image_has_php || keeps_own_record {
+    let runs_cfgctl = command.iter().any(|word| Path::new(word).ends_with("cfgctl"));
+    if may_run_php(command) || runs_cfgctl {
         return None;
     }
 

@@ -9,8 +9,8 @@ use cfgstore_client::blocking::{Client, Mode};
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::{Address, AgentStatus, Error, ErrorKind, Options, cause};
 use cfgstore_link_values::Fingerprint;
+use cfgstore_link_values::container_variables::ContainerVariables;
 use cfgstore_links::ProcessEnv;
-use cfgstore_links::app_env::APP_ENV;
 use cfgstore_local::Source;
 use cfgstore_local::environment::{self as local, environment_entries};
 use cfgstore_mirror::Snapshot;
@@ -21,45 +21,51 @@ use super::environment::Variables;
 pub const AGENT_SETTLE_TIME: Duration = Duration::from_secs(2);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The values for the container's command. Where the container itself sets a variable, its value outranks the stored one.
+/// The values for the container's command.
 pub struct CommandValues {
     /// The variables that the command gets.
     pub variables: Variables,
     /// Identifies `variables` in the command's record for `env status`.
     pub fingerprint: Fingerprint,
-    /// The variables as they would be without the container's own.
-    pub stored_values: Variables,
-    /// Identifies `stored_values`.
+    /// Identifies the stored values.
     pub stored_fingerprint: Fingerprint,
-    /// The stored variables to which the container gives other values, with the secrets first.
+    /// The variables with which the container was started.
+    pub container: ContainerVariables,
+    /// Its conflicts with the stored values, with the secrets first.
     pub shadowed: Vec<String>,
 }
 
 impl CommandValues {
     pub fn of(variables: local::Variables) -> Result<CommandValues, Error> {
-        let container = ProcessEnv::current();
-        // A value may refer to other variables, as in `${DB_HOST}`. Resolve these references twice: here with the
-        // stored values alone, and below with the container's own values, which `shell_override` looks up.
-        let stored = variables.clone().resolve(|_, _| None)?;
+        let entrypoint = ProcessEnv::current();
+        let known = ContainerVariables::read(&variables.name);
+        let is_first_start = known.is_none();
+        let mut container =
+            known.unwrap_or_else(|| ContainerVariables::of_entrypoint(&variables.name, &entrypoint));
 
-        let mut shadowed = Vec::new();
-        for (name, value) in &stored.values {
-            if name != APP_ENV
-                && container
-                    .shell_override(name)
-                    .is_some_and(|container_value| container_value != *value)
-            {
-                shadowed.push(name.clone());
-            }
+        let variables = variables.with_own_values(&container.exempt);
+        let stored = variables.clone().resolve(|_, _| None)?;
+        if is_first_start {
+            container.add_conflicts(&stored.values);
         }
+        let mut shadowed = container.conflicts_of(&entrypoint, &stored.values);
         shadowed.sort_by_key(|name| !stored.secrets.contains(name));
 
-        let effective = variables.resolve(|name, _| container.shell_override(name))?;
+        // A PHP command with a conflict is refused. Any other program keeps the container's value, also in references
+        // such as `${DB_DATABASE}`, because it may be meant to stay away from the stored database.
+        let effective = variables.resolve(|name, _| {
+            let is_shadowed = shadowed.iter().any(|shadowed| shadowed == name);
+            if is_shadowed {
+                entrypoint.own_variable(name)
+            } else {
+                None
+            }
+        })?;
         Ok(CommandValues {
             variables: effective.values,
             fingerprint: effective.fingerprint,
-            stored_values: stored.values,
             stored_fingerprint: stored.fingerprint,
+            container,
             shadowed,
         })
     }
@@ -69,7 +75,7 @@ impl CommandValues {
         CommandValues {
             variables: Variables::new(),
             fingerprint: Fingerprint::NONE,
-            stored_values: Variables::new(),
+            container: ContainerVariables::default(),
             stored_fingerprint: Fingerprint::NONE,
             shadowed: Vec::new(),
         }

@@ -27,27 +27,20 @@ const MAX_NAMES: usize = 1_024;
 pub struct PhpSettings {
     /// The variables with which the command was started.
     started_with: Variables,
-    /// The stored values at the first start of the command, or `None` before that. They are kept when the command
-    /// restarts, because the container's own variables, which may hide them, stay the same too.
-    initial_stored: Option<Variables>,
     /// The variables to which a restart would give other values.
     changed: Vec<String>,
-    /// The variables whose stored values have changed, but to which the container itself gives others.
-    shadowed: Vec<String>,
     /// The variables that PHP's configuration names. They are remembered, because any user can erase their notes.
     referenced: BTreeSet<String>,
     /// The list that was last written to the log.
     logged: String,
-    /// The lists of `changed` and `shadowed` names that the agent was last told.
-    reported: (String, String),
+    /// The list that the agent was last told.
+    reported: String,
 }
 
 impl PhpSettings {
     /// Remembers the variables with which the command starts.
     pub fn record_start(&mut self, values: &CommandValues) {
         self.started_with = values.variables.clone();
-        self.initial_stored
-            .get_or_insert_with(|| values.stored_values.clone());
         self.compare_with(values);
     }
 
@@ -61,27 +54,21 @@ impl PhpSettings {
         !self.referenced.is_empty()
     }
 
-    /// Updates `changed` and `shadowed`. `values` are those with which a command would start now.
+    /// Updates `changed`. `values` are those with which a command would start now.
     pub fn compare_with(&mut self, values: &CommandValues) {
         let present = &values.variables;
         let all = self.started_with.keys().chain(present.keys());
-        // The command gets only those stored variables that the container does not set itself.
-        let passed_on = all.filter(|name| std::env::var_os(name).is_none());
-        let changed = passed_on.filter(|name| self.started_with.get(*name) != present.get(*name));
+        // Without a stored value, the command has the container's own.
+        let value_in = |variables: &Variables, name: &str| {
+            variables.get(name).cloned().or_else(|| std::env::var(name).ok())
+        };
+        let changed = all.filter(|name| value_in(&self.started_with, name) != value_in(present, name));
         self.changed = changed.cloned().collect();
-
-        let first = |name: &String| self.initial_stored.as_ref()?.get(name);
-        let shadowed = values
-            .shadowed
-            .iter()
-            .filter(|name| first(name) != values.stored_values.get(*name));
-        self.shadowed = shadowed.cloned().collect();
     }
 
     /// Tells the log and the agent which of the variables in PHP's configuration are outdated, if that has changed.
     pub fn report(&mut self, environment: &Name) {
         let names = self.list_referenced(&self.changed);
-        let own_names = self.list_referenced(&self.shadowed);
 
         if !names.is_empty() && names != self.logged {
             Notice::OldPhpSettings {
@@ -93,10 +80,9 @@ impl PhpSettings {
         self.logged.clone_from(&names);
 
         // After a failure, the next call tries again.
-        let lists = (names.clone(), own_names.clone());
-        let fact = ContainerFact::OldSettings { names, own_names };
-        if lists != self.reported && save_facts(Some(environment), [fact]).is_ok() {
-            self.reported = lists;
+        let fact = ContainerFact::OldSettings { names: names.clone() };
+        if names != self.reported && save_facts(Some(environment), [fact]).is_ok() {
+            self.reported = names;
         }
     }
 

@@ -19,6 +19,7 @@ use cfgstore_client::environments::Variables;
 use cfgstore_client::{Client, Error, ErrorKind, WatchOptions, cause, container};
 use cfgstore_common::join_abbreviated;
 use cfgstore_link_values::Fingerprint;
+use cfgstore_link_values::container_variables::ContainerVariables;
 use cfgstore_links::frameworks::{composer, symfony};
 use cfgstore_links::process::{EnvRunInfo, RUN_ENVIRONMENT_VARIABLE, RUN_VARIABLES};
 use cfgstore_links::{PhpCommand, ProcessEnv, SWITCH_VARIABLE, file, mark};
@@ -49,19 +50,24 @@ pub async fn run(
     // If this command was started by a linked PHP process, it has inherited the variables of that link. They are
     // withheld from the program.
     let process = ProcessEnv::current();
-    let mut withheld = Vec::from_iter(process.inherited.into_keys());
+    let mut withheld = Vec::from_iter(process.inherited.keys().cloned());
     withheld.extend(keyring_variable(connection));
     // This command may itself run below another `env run`, which has listed the names that it has set.
-    let names_of_outer_run = process.run.map(|run| run.names).unwrap_or_default();
+    let names_of_outer_run = process
+        .run
+        .as_ref()
+        .map(|run| run.names.clone())
+        .unwrap_or_default();
 
-    // A container's own variables, as from `docker run -e`, outrank the environment to which the container is linked.
-    // If this command names another environment, they were not meant for it, and the stored values win.
-    let container_variables = variables_of_container(&withheld);
-    let container_overrides = if is_linked_to_container(environment)? {
-        container_variables.clone()
-    } else {
-        BTreeMap::new()
-    };
+    // A variable that is set for this command, as by `docker exec -e`, outranks the environment to which the container
+    // is linked. If this command names another environment, it was not meant for that, and the stored values win.
+    let container = ContainerVariables::read(environment).unwrap_or_default();
+    let mut container_variables = variables_of_container(&withheld);
+    let mut container_overrides = BTreeMap::new();
+    if is_linked_to_container(environment)? {
+        container_variables.retain(|name, _| container.own_value(&process, name).is_some());
+        container_overrides.clone_from(&container_variables);
+    }
     let blanks_secrets = dumps_variables(&running.command);
     if blanks_secrets {
         output.warn("warning: the secrets are empty for this command, which would write them to a file; import every variable that refers to one");
@@ -71,6 +77,7 @@ pub async fn run(
         client,
         environment,
         container_overrides,
+        exempt: &container.exempt,
         blanks_secrets,
         held: Cell::new(None),
     };
@@ -78,6 +85,7 @@ pub async fn run(
         Err(outage) if !running.fresh && is_outage(&outage) => reader.read_host_copy(&outage, output)?,
         result => result?,
     };
+    container.check_command(&process, &initial_values.values)?;
     if running.dry_run {
         let names = Vec::from_iter(initial_values.values.into_keys());
         output.print(names.join("\n"), json!({ "names": names }))?;
@@ -131,8 +139,10 @@ struct ProgramValues {
 struct ValueReader<'a> {
     client: &'a Client,
     environment: &'a Name,
-    /// The container's own variables, which replace the stored ones.
+    /// The variables that are set for this command in a container, which replace the stored ones.
     container_overrides: BTreeMap<String, String>,
+    /// The variables that the container keeps on purpose.
+    exempt: &'a BTreeMap<String, String>,
     /// Whether the program gets empty secrets, because it would write them to a file.
     blanks_secrets: bool,
     /// The fingerprint of the last values without overrides, if they were read from the host because it held on to some.
@@ -142,7 +152,7 @@ struct ValueReader<'a> {
 impl ValueReader<'_> {
     /// Returns the value that the program gets in place of the stored one, if any.
     fn replacement(&self, name: &str, is_secret: bool) -> Option<String> {
-        if let Some(own) = self.container_overrides.get(name) {
+        if let Some(own) = self.container_overrides.get(name).or(self.exempt.get(name)) {
             return Some(own.clone());
         }
         (is_secret && self.blanks_secrets).then(String::new)
@@ -242,6 +252,7 @@ impl ValueReader<'_> {
 
     fn resolve(&self, variables: HostVariables) -> Result<ProgramValues, Error> {
         warn_of_overrides(&variables);
+        let variables = variables.with_own_values(self.exempt);
         let resolved = variables.resolve(|name, is_secret| self.replacement(name, is_secret))?;
         Ok(ProgramValues {
             values: resolved.values,

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cfgstore_client::environment::{MAX_VARIABLES, Name, Problem, Stored, Text, check_name};
 use cfgstore_client::seal::{Keyring, is_managed, managed_id};
-use cfgstore_link_values::{Laggard, may_hold};
+use cfgstore_link_values::{Laggard, is_edit_of, may_hold};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_server_base::errors;
 use cfgstore_store::{Caller, Command, Intent, KeyRange, Record, State, Txn, TxnOp, prefix_range_end};
@@ -501,6 +501,30 @@ impl VariablesPlan {
         }
         self.releases = after_restore::release(state, keys.iter().map(String::as_str));
         Ok(())
+    }
+
+    /// Writes an unchanged variable again if one of the hosts' `edits` has it. An edit of a dotenv file lasts until the
+    /// next write, so that is how a user chooses the stored value.
+    pub fn rewrite_edited(
+        &mut self,
+        state: &State,
+        environment: &Name,
+        request: &pb::WriteVariablesRequest,
+        edits: &[Laggard],
+    ) {
+        if request.import {
+            return;
+        }
+        for result in &mut self.results {
+            let key = Bytes::from(environment.key(&result.name));
+            if result.kind() == ResultKind::Unchanged
+                && edits.iter().any(|edit| is_edit_of(edit, &result.name))
+                && let Some(present) = state.get(&key).map(Record::value)
+            {
+                result.stored = Bytes::copy_from_slice(present);
+                self.writes.insert(key, Some(result.stored.clone()));
+            }
+        }
     }
 
     pub fn changes_keys(&self) -> bool {
