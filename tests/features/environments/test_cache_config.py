@@ -227,6 +227,15 @@ def test_a_new_dotenv_file_and_a_real_cache_beside_the_stamp_are_noticed(site):
     assert f"is still in {site.root}/bootstrap/cache/config.php" in findings(site)
 
 
+def test_a_value_that_a_settings_page_saves_is_cached(site):
+    site.serve(workers=2)
+    site.cached_page()
+    harness.run("chown", "www-data", site.root / ".env")
+    site.page(AFTER="return file_put_contents(base_path('.env'), \"\\nTITLE=Saved\\n\", FILE_APPEND);")
+    assert [site.page()["slug"] for _ in range(4)] == ["saved"] * 4
+    assert site.cached_page()["slug"] == "saved"
+
+
 def test_the_web_servers_app_env_chooses_the_dotenv_file(site):
     site.host.ctl("env", "unset", ENV, "APP_ENV")
     site.serve(config="env[APP_ENV] = blue")
