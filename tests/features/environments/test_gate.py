@@ -34,7 +34,6 @@ class Web:
         self.limit_page.write_text(f"<?php echo (new Cfgstore\\Client())->get('{LIMIT}');")
         settings = f"cfgstore.data_dir={self.host.dir}", "cfgstore.timeout=60"
         self.pool = harness.Fpm(users.world, *settings, workers=1, env=self.host.env())
-        self.start_worker()
 
     def start_worker(self):
         command = self.users.php_command("root", self.script, "queue:work")
@@ -62,6 +61,9 @@ class Fleet:
         # The hosts that have signed off, and those that the cluster has never heard of.
         self.stopped, self.unknown = set(), set()
         self.webs = [Web(self.users, self.member) for _ in range(2)]
+        # The hosts share their processes, so a link would take another host's worker for one of its own.
+        for web in self.webs:
+            web.start_worker()
 
     def freeze_server(self, web):
         web.host.pause()
@@ -161,6 +163,7 @@ class Fleet:
 
     def passes_gate(self, password, timeout_secs):
         done = self.member.try_ctl("env", "status", PROD, "--wait", f"--wait-timeout={timeout_secs}")
+        print(done.stdout, done.stderr)
         assert done.returncode in (0, 8), done.stderr
         if done.returncode == 0:
             assert [web.passwords_in_use() for web in self.webs] == [{password}] * len(self.webs), done.stdout
@@ -207,7 +210,7 @@ def test_the_gate_opens_only_once_nothing_has_the_old_password(world, seed):
         if not is_exported:
             assert not fleet.passes_gate(password, 7)
             fleet.export()
-        assert fleet.passes_gate(password, harness.PATIENCE_SECS)
+        assert fleet.passes_gate(password, harness.PATIENCE_SECS // 2)
 
 
 def test_a_restored_cluster_waits_only_for_the_hosts_of_the_environment(world):

@@ -57,10 +57,11 @@ def test_a_host_that_reports_no_processes_is_unknown(world):
 
 
 def test_a_stopped_host_is_forgotten_until_it_reports_again(world):
-    (member,) = members = world.cluster(1)
-    declare(member)
+    (member,) = members = world.cluster(1, "--bcrypt-cost=4")
+    declare(member).enable_auth({"web": {"/": "read"}})
+    member.ctl("env", "grant", PROD, "--agent=web")
     users = Users(world)
-    web = users.store(f"--endpoints={members.endpoints}")
+    web = users.store(f"--endpoints={members.endpoints}", *world.login("web"))
     users.link(web, PROD)
     until_current(member)
     (name,) = states(member)
