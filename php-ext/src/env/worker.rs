@@ -302,7 +302,8 @@ impl ChangeWatch {
         }
     }
 
-    /// Returns whether the loop would end without a further job if it were stopped now. Only then is its progress final.
+    /// Returns whether the loop would end without a further job if it were stopped now. Only then is its progress
+    /// final.
     fn is_end_of_round(&self, caller: &Caller<'_>) -> bool {
         if self.has_last_listener {
             return caller.is_last_listener;

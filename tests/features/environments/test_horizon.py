@@ -22,7 +22,8 @@ def site(world):
 
 def change_twice(site):
     """An ordinary worker restarts after each change, so the others have had their occasion."""
-    worker = start(site, "php artisan queue:work")
+    worker = site.world.spawn("php", site.dir / "artisan", "queue:work", env=site.host.env())
+    until_started(worker, 1)
     for count, host in enumerate(["db2", "db3"], start=2):
         site.set(f"HOST={host}")
         until_started(worker, count)

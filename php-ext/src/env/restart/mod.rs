@@ -1,7 +1,7 @@
 //! Restarts a queue worker in place, so that it needs no supervisor to get changed variables.
 //!
-//! The worker's loop is stopped in good order, and PHP shuts down as usual. But instead of exiting, the process executes
-//! its original command again. This *successor* has the same id, parent and output, and gets a [`Handover`].
+//! The worker's loop is stopped in good order, and PHP shuts down as usual. But instead of exiting, the process
+//! executes its original command again. This *successor* has the same id, parent and output, and gets a [`Handover`].
 //!
 //! A worker that has any other reason to end does end.
 
@@ -119,6 +119,7 @@ impl Restart {
             return dispatched.map(|()| false);
         }
 
+        signals::pass_stops_on();
         let progress = self.progress.borrow().as_ref().map(Progress::for_successor);
         self.departure.set(Some(Departure {
             process: std::process::id(),

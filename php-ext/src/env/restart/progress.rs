@@ -1,5 +1,5 @@
-//! Carries a worker's progress over a restart, so that `--max-jobs`, `--time-limit`, `queue:restart` and the like act as
-//! if there had been none. The frameworks keep it in local variables and private properties.
+//! Carries a worker's progress over a restart, so that `--max-jobs`, `--time-limit`, `queue:restart` and the like act
+//! as if there had been none. The frameworks keep it in local variables and private properties.
 
 use std::collections::BTreeMap;
 use std::ffi::CStr;
@@ -110,8 +110,8 @@ impl Progress {
         }
     }
 
-    /// Ends the loop if `queue:restart` has run since the predecessor read its mark. That mark cannot just be copied: if
-    /// the change has selected another cache, the marks differ although nobody has asked for a restart.
+    /// Ends the loop if `queue:restart` has run since the predecessor read its mark. That mark cannot just be copied:
+    /// if the change has selected another cache, the marks differ although nobody has asked for a restart.
     fn restore_restart_mark(&self, earlier_mark: f64) {
         if let Some(variable) = Variable::of(QUEUE_WORKER_CLASS, RESTART_MARK)
             && let Some(mark) = variable.number()

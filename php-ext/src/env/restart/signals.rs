@@ -2,15 +2,15 @@
 //!
 //! | phase | a stop | another signal, such as a pause |
 //! |---|---|---|
-//! | The worker ends. | is recorded, and cancels the restart | is recorded |
+//! | The worker ends. | is passed on, and cancels the restart | is recorded |
 //! | PHP shuts down, and starts again. | is blocked | is blocked |
 //! | The application boots. | ends the process, which has no job yet | is blocked until it has a handler |
 //!
 //! Blocking would not do for the first phase: `pcntl_signal()` unblocks its signal, and children inherit the mask. Only
 //! signals that the application handles are kept. The others have their usual effect throughout.
 
-use std::ffi::c_int;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::ffi::{c_int, c_void};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, Once, PoisonError};
 use std::{mem, ptr};
 
@@ -27,6 +27,8 @@ use crate::failure::Result;
 const STOP_SIGNALS: [c_int; 4] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM];
 const ALL_SIGNALS: [c_int; 7] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGCONT];
 
+type SignalHandler = extern "C" fn(c_int, *mut libc::siginfo_t, *mut c_void);
+
 /// The process that records signals, or 0. Its forked children do not.
 static RECORDING_PROCESS: AtomicU32 = AtomicU32::new(0);
 /// One bit for each recorded signal.
@@ -35,6 +37,10 @@ static RECEIVED: AtomicU32 = AtomicU32::new(0);
 static STILL_BLOCKED: AtomicU32 = AtomicU32::new(0);
 /// The signals that are being recorded, with the application's action for each.
 static REPLACED: Mutex<Vec<(c_int, libc::sigaction)>> = Mutex::new(Vec::new());
+/// The handlers of those actions by signal, in a form that a signal handler may read.
+static REPLACED_HANDLERS: [AtomicUsize; 32] = [const { AtomicUsize::new(libc::SIG_DFL) }; 32];
+/// Whether the application also gets the recorded stops.
+static PASSES_STOPS_ON: AtomicBool = AtomicBool::new(false);
 
 static PCNTL_SIGNAL: OriginalFn<Handler> = OriginalFn::new();
 static PCNTL_SHUTDOWN: OriginalFn<RequestShutdown> = OriginalFn::new();
@@ -61,6 +67,11 @@ pub fn start_recording(signals: &[c_int]) {
     wrap_pcntl();
     RECORDING_PROCESS.store(std::process::id(), Ordering::SeqCst);
     signals.iter().copied().for_each(record);
+}
+
+/// Lets the application see the recorded stops from now on, because it may react to one by ending sooner.
+pub fn pass_stops_on() {
+    PASSES_STOPS_ON.store(true, Ordering::SeqCst);
 }
 
 /// Gives the application its handlers back, and the signals that have arrived meanwhile.
@@ -109,21 +120,29 @@ pub fn resume_after_exec(blocked: &[c_int]) {
     }
 }
 
-extern "C" fn exit_at_once(_signal: c_int) {
+extern "C" fn exit_at_once(_signal: c_int, _info: *mut libc::siginfo_t, _context: *mut c_void) {
     // SAFETY: a signal handler may make this call.
     unsafe { libc::_exit(0) }
 }
 
-extern "C" fn note_signal(signal: c_int) {
+extern "C" fn note_signal(signal: c_int, info: *mut libc::siginfo_t, context: *mut c_void) {
     if is_recording() {
         RECEIVED.fetch_or(1 << signal, Ordering::SeqCst);
-        return;
+        if !PASSES_STOPS_ON.load(Ordering::SeqCst) || !STOP_SIGNALS.contains(&signal) {
+            return;
+        }
     }
-    // This is a forked child of the worker.
-    // SAFETY: a signal handler may make these calls.
+
+    // SAFETY: a signal handler may make these calls, and the handlers of the engine and of pcntl take these arguments.
     unsafe {
-        libc::signal(signal, libc::SIG_DFL);
-        libc::raise(signal);
+        match REPLACED_HANDLERS[signal as usize].load(Ordering::SeqCst) {
+            libc::SIG_IGN => {}
+            libc::SIG_DFL => {
+                libc::signal(signal, libc::SIG_DFL);
+                libc::raise(signal);
+            }
+            handler => mem::transmute::<usize, SignalHandler>(handler)(signal, info, context),
+        }
     }
 }
 
@@ -132,7 +151,13 @@ fn is_recording() -> bool {
 }
 
 fn record(signal: c_int) {
-    let action = install(signal, note_signal);
+    let action = replace_action(signal, None);
+    if action.sa_sigaction == note_signal as SignalHandler as libc::sighandler_t {
+        return;
+    }
+    REPLACED_HANDLERS[signal as usize].store(action.sa_sigaction, Ordering::SeqCst);
+    install(signal, note_signal);
+
     let mut replaced = replaced();
     replaced.retain(|(other, _)| *other != signal);
     replaced.push((signal, action));
@@ -152,13 +177,12 @@ fn replaced() -> MutexGuard<'static, Vec<(c_int, libc::sigaction)>> {
     REPLACED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Installs a handler, and returns the former action.
-fn install(signal: c_int, handler: extern "C" fn(c_int)) -> libc::sigaction {
-    // SAFETY: zeros are a valid action.
-    let mut action: libc::sigaction = unsafe { mem::zeroed() };
+/// Replaces only the handler of an action. pcntl's handler relies on the mask with which it was installed.
+fn install(signal: c_int, handler: SignalHandler) {
+    let mut action = replace_action(signal, None);
     action.sa_sigaction = handler as libc::sighandler_t;
-    action.sa_flags = libc::SA_RESTART;
-    replace_action(signal, Some(&action))
+    action.sa_flags |= libc::SA_SIGINFO;
+    replace_action(signal, Some(&action));
 }
 
 /// Returns a signal's action, and replaces it if there is a new one.

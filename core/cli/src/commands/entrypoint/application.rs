@@ -114,12 +114,15 @@ impl Application<'_> {
         if let Ok(status) = result
             && !processes.is_stopping()
         {
-            self.worker.announce_exit(&CommandExit {
+            let exit = CommandExit {
                 command,
                 status,
                 lifetime: started_at.elapsed(),
                 stored: values.stored_fingerprint,
-            });
+            };
+            let is_connected = true;
+            let read_stored = || Some(self.reader.read(is_connected).ok()?.stored_fingerprint);
+            self.worker.announce_exit(&exit, read_stored);
         }
 
         // The agent's sign-off from the cluster is not worth waiting for after a failure, or while the

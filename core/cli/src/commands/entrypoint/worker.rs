@@ -11,15 +11,9 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use cfgstore_client::environment::Name;
-use cfgstore_link_values::notes::{ContainerFact, EARLY_EXIT_WINDOW, Notes, Stage, save_facts};
+use cfgstore_link_values::notes::{ContainerFact, EARLY_EXIT_WINDOW, Notes, Stage, WorkerStatus, save_facts};
 use cfgstore_link_values::{Fingerprint, ValuesId};
 use cfgstore_links::frameworks::{self, laravel};
-
-/// The longest time from a background worker's exit to that of a script which waits for it.
-const MAX_BACKGROUND_DELAY: Duration = Duration::from_secs(2);
-/// The longest time from a worker's exit to the command's exit for which the worker still counts as the cause. A script
-/// or supervisor that runs on for longer has ended for another reason.
-const MAX_DELAY_AFTER_WORKER: Duration = Duration::from_secs(30);
 
 /// How the container's command has ended.
 pub struct CommandExit {
@@ -75,11 +69,22 @@ impl WorkerReports {
         }
     }
 
-    /// Announces what has become of the command's worker, for the agent's last report.
-    pub fn announce_exit(&self, exit: &CommandExit) {
-        let stage = stage_of_last_worker(exit.command);
+    /// Announces what has become of the command's worker, for the agent's last report. `read_stored` returns
+    /// a hash of the values that are stored now.
+    pub fn announce_exit(&self, exit: &CommandExit, read_stored: impl FnOnce() -> Option<Fingerprint>) {
+        let worker = last_worker(exit.command);
+        let stage = worker.as_ref().map(|worker| worker.stage);
         if stage == Some(Stage::Left) {
             return self.announce_end(exit.stored, |values| ContainerFact::WorkerLeft { values });
+        }
+
+        // A worker that has restarted for a change is younger than the command, and has newer values.
+        if let Some(worker) = &worker
+            && worker.stage == Stage::Failed
+            && worker.predecessor == Some(Stage::Left)
+        {
+            let stored = read_stored().unwrap_or(exit.stored);
+            return self.announce_end(stored, |values| ContainerFact::WorkerFailed { values });
         }
 
         // A worker that ends soon after its start has probably failed on its values. The exit code does not suffice,
@@ -101,25 +106,12 @@ impl WorkerReports {
     }
 }
 
-/// Returns the stage of the worker that explains why the process `command` has ended, or `None` if there is none. That
-/// is a worker which has just left, or else the foreground worker with the newest note.
-fn stage_of_last_worker(command: u32) -> Option<Stage> {
+/// Returns the worker that explains why the process `command` has ended, or `None` if there is none. That is the
+/// foreground worker with the newest note.
+fn last_worker(command: u32) -> Option<WorkerStatus> {
     let notes = Notes::of_container();
     let all = notes.iter().filter_map(|note| Some((note.age(), note.worker()?)));
-    let own = Vec::from_iter(all.filter(|(_, worker)| worker.command == Some(command)));
-
-    if own
-        .iter()
-        .any(|(age, worker)| worker.stage == Stage::Left && *age < MAX_BACKGROUND_DELAY)
-    {
-        return Some(Stage::Left);
-    }
-
-    let awaited = own.iter().filter(|(_, worker)| !worker.is_in_background);
-    let (age, last) = awaited.min_by_key(|(age, _)| *age)?;
-    // This worker left too long ago to be the cause, so the command's end counts as an ordinary one.
-    if last.stage == Stage::Left && *age >= MAX_DELAY_AFTER_WORKER {
-        return Some(Stage::Working);
-    }
-    Some(last.stage)
+    let awaited = all.filter(|(_, worker)| worker.command == Some(command) && !worker.is_in_background);
+    let (_, last) = awaited.min_by_key(|(age, _)| *age)?;
+    Some(last.clone())
 }

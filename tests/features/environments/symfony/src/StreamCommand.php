@@ -16,7 +16,7 @@ final class StreamCommand extends Command
         $this->addArgument('file')->setCode(fn ($input) => $bus->dispatch(new Step($input->getArgument('file'))));
     }
 
-    /** Logs the number and the sender, waits while FILE.hold exists, and queues the next step unless FILE.end exists. */
+    /** Logs its number and sender, waits while FILE.hold exists, and queues the next step unless FILE.end exists. */
     #[AsMessageHandler]
     public function handle(Step $step): void
     {
