@@ -5,7 +5,7 @@
 //! concerns only the site that loads this file. It names the state of the stored variable at the time of the edit:
 //!
 //! ```text
-//! # The application has edited this variable, so its line outranks cfgstore: SIGNUP 5f0e1a7c 57
+//! # The application has edited this variable, so its line outranks cfgstore: v1 SIGNUP 5f0e1a7c 57
 //! ```
 
 use std::collections::BTreeMap;
@@ -96,11 +96,27 @@ mod tests {
 
     use super::*;
 
+    /// Sites have such lines in their files, so this fixture never changes.
+    const RECORD_V1: &str =
+        "# The application has edited this variable, so its line outranks cfgstore: v1 SIGNUP 6a5f2781 57\n";
+
+    fn state(value: &str, revision: Option<i64>) -> StoredState {
+        StoredState::of("SIGNUP", &Stored::Plain(Text::literal(value)), revision).unwrap()
+    }
+
+    #[test]
+    fn a_record_of_version_1_is_read_and_one_of_an_unknown_version_is_ignored() {
+        let stored = state("open", Some(57));
+        assert!(stored.is_recorded("SIGNUP", RECORD_V1));
+        assert!(dotenv::has_edit_record(RECORD_V1, "SIGNUP"));
+
+        let unknown = RECORD_V1.replace(" v1 ", " v10 ");
+        assert!(!stored.is_recorded("SIGNUP", &unknown));
+        assert!(!dotenv::has_edit_record(&unknown, "SIGNUP"));
+    }
+
     #[test]
     fn a_record_lasts_until_the_variable_is_written() {
-        let state = |value: &str, revision| {
-            StoredState::of("SIGNUP", &Stored::Plain(Text::literal(value)), revision).unwrap()
-        };
         let text = state("open", Some(7)).record("SIGNUP");
 
         assert!(state("open", Some(7)).is_recorded("SIGNUP", &text));

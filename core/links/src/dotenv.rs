@@ -41,8 +41,10 @@ const TEST_WORDS: [&str; 2] = ["test", "testing"];
 pub const MOVED_COMMENT: &str = "Moved from here, and so not taken from the defaults:";
 
 /// The start of a comment that records an edit by the application's settings page, and goes on with the variable's name.
-/// Some applications read their file as INI, so it has no character or word that is special there.
-pub const EDIT_RECORD: &str = "# The application has edited this variable, so its line outranks cfgstore: ";
+/// Some applications read their file as INI, so it has no character or word that is special there. It ends with
+/// the version of the format, so a record of another version is an ordinary comment, and the store outranks its line.
+pub const EDIT_RECORD: &str =
+    "# The application has edited this variable, so its line outranks cfgstore: v1 ";
 
 /// Returns whether a file's `text` has an [`EDIT_RECORD`] of a variable. A later write to the store may have ended it.
 pub fn has_edit_record(text: &str, name: &str) -> bool {

@@ -15,7 +15,7 @@ spec:
         app.kubernetes.io/name: shop
     spec:
       automountServiceAccountToken: false
-      # A Service named redis would set REDIS_PORT, which outranks the stored one.
+      # A Service named redis would set REDIS_PORT, which the application reads unless that variable is stored.
       enableServiceLinks: false
       # Any user id works. This is www-data in Debian.
       securityContext:

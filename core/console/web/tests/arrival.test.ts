@@ -30,13 +30,13 @@ test("an editor sees a change arrive, and which host is overridden or stopped", 
   await sees(page.locator(".application-environment", { hasText: "prod" }), /Live on 0 of .*is not reporting/);
 });
 
-test("an editor learns that a site's own settings page has no effect", { only: "cluster", slow: true }, async (task) => {
+test("an editor learns that an application has edited its .env", { only: "cluster", slow: true }, async (task) => {
   const shop = await Shop.create(task);
   const host = await shop.addHost("prod");
   const page = await shop.invite("editor");
   await host.saveSettings("MAIL_HOST=from-the-page.test\n");
-  await heading(page, "prod").getByText("Live on 1 of 1 host · 1 warning").click();
-  await sees(dialog(page), "its lines for MAIL_HOST are ignored");
+  await heading(page, "prod").getByText(/Live on 0 of 1 host · \S+ is outdated/).click();
+  await sees(dialog(page), "the application has edited MAIL_HOST");
   await sees(dialog(page), "no request seen since the link");
   await task.inspect(page, "arrival-warning");
 });

@@ -77,7 +77,7 @@ export class Shop {
     await until(() => cfgctl("env", "link", name, site));
     /** Returns what a PHP script in that directory gets for these variables. */
     const php = (...names: string[]) => run(installed("php"), `${site}/index.php`, ...names);
-    /** Writes the directory's `.env` from a linked script, as a settings page does. */
+    /** Writes the directory's `.env` from a linked command. */
     const saveSettings = (lines: string) => {
       writeFileSync(`${site}/settings.php`, "<?php file_put_contents(__DIR__ . '/.env', $argv[1]);");
       return run(installed("php"), `${site}/settings.php`, lines);
