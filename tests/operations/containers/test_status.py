@@ -67,7 +67,8 @@ def test_a_worker_that_ends_after_each_job_is_not_missed(world, member, status):
 
 
 def test_a_container_that_has_ended_with_its_worker_is_outdated_until_it_is_forgotten(world, member):
-    ended = start(world, *WORKER.split(), env=member.settings | {"STATUS": "7"}, name="ended").until("working with Shop")
+    crashing = member.settings | {"STATUS": "7"}
+    ended = start(world, *WORKER.split(), env=crashing, name="ended").until("working with Shop")
     failed = start(world, *WORKER.split(), env=member.settings, name="failed").until("working with Shop")
     member.ctl("env", "set", "shop/prod", "TITLE=Bad")
     assert (ended.wait(), failed.wait()) == (7, 1)
