@@ -196,6 +196,7 @@
    <file name="core/cli/src/commands/env/export.rs" role="src"/>
    <file name="core/cli/src/commands/env/export/before_restore.rs" role="src"/>
    <file name="core/cli/src/commands/env/export/outage_copy.rs" role="src"/>
+   <file name="core/cli/src/commands/env/forget.rs" role="src"/>
    <file name="core/cli/src/commands/env/held.rs" role="src"/>
    <file name="core/cli/src/commands/env/import.rs" role="src"/>
    <file name="core/cli/src/commands/env/import/documents.rs" role="src"/>
@@ -375,6 +376,9 @@
    <file name="core/cli/src/steps/tokens.rs" role="src"/>
    <file name="core/cli/src/steps/unlaunched.rs" role="src"/>
    <file name="core/cli/src/steps/wait.rs" role="src"/>
+   <file name="core/cli/src/steps/wait/deadline.rs" role="src"/>
+   <file name="core/cli/src/steps/wait/environment.rs" role="src"/>
+   <file name="core/cli/src/steps/wait/hosts.rs" role="src"/>
    <file name="core/cli/src/steps/wrong_store.rs" role="src"/>
    <file name="core/cli/src/sys.rs" role="src"/>
    <file name="core/cli/src/sys/init.rs" role="src"/>
@@ -1296,6 +1300,7 @@
    <file name="core/join/src/wording.rs" role="src"/>
    <file name="core/link-values/Cargo.toml" role="src"/>
    <file name="core/link-values/README.md" role="src"/>
+   <file name="core/link-values/src/container_variables.rs" role="src"/>
    <file name="core/link-values/src/disk/copy.rs" role="src"/>
    <file name="core/link-values/src/disk/displaced.rs" role="src"/>
    <file name="core/link-values/src/disk/file.rs" role="src"/>
@@ -1306,6 +1311,7 @@
    <file name="core/link-values/src/disk/purpose.rs" role="src"/>
    <file name="core/link-values/src/disk/source.rs" role="src"/>
    <file name="core/link-values/src/disk/survival.rs" role="src"/>
+   <file name="core/link-values/src/edits.rs" role="src"/>
    <file name="core/link-values/src/laggards.rs" role="src"/>
    <file name="core/link-values/src/lib.rs" role="src"/>
    <file name="core/link-values/src/notes/container.rs" role="src"/>
@@ -1850,6 +1856,7 @@
    <file name="core/server/src/features/environments/declaration.rs" role="src"/>
    <file name="core/server/src/features/environments/examine.rs" role="src"/>
    <file name="core/server/src/features/environments/exported.rs" role="src"/>
+   <file name="core/server/src/features/environments/forgotten.rs" role="src"/>
    <file name="core/server/src/features/environments/import.rs" role="src"/>
    <file name="core/server/src/features/environments/mod.rs" role="src"/>
    <file name="core/server/src/features/environments/other_keys.rs" role="src"/>
@@ -1934,6 +1941,7 @@
    <file name="core/server/src/features/status/address.rs" role="src"/>
    <file name="core/server/src/features/status/client_port.rs" role="src"/>
    <file name="core/server/src/features/status/environment.rs" role="src"/>
+   <file name="core/server/src/features/status/forget.rs" role="src"/>
    <file name="core/server/src/features/status/hosts.rs" role="src"/>
    <file name="core/server/src/features/status/members.rs" role="src"/>
    <file name="core/server/src/features/status/mod.rs" role="src"/>
@@ -2044,6 +2052,7 @@
    <file name="core/site/src/clean/containers.rs" role="src"/>
    <file name="core/site/src/clean/files.rs" role="src"/>
    <file name="core/site/src/clean/git.rs" role="src"/>
+   <file name="core/site/src/clean/hand_edits.rs" role="src"/>
    <file name="core/site/src/clean/known.rs" role="src"/>
    <file name="core/site/src/clean/mod.rs" role="src"/>
    <file name="core/site/src/clean/restoring.rs" role="src"/>
@@ -2122,6 +2131,7 @@
    <file name="core/site/src/setup/proof.rs" role="src"/>
    <file name="core/site/src/setup/record.rs" role="src"/>
    <file name="core/site/src/setup/runner.rs" role="src"/>
+   <file name="core/site/src/setup/server_variables.rs" role="src"/>
    <file name="core/site/src/setup/symfony.php" role="src"/>
    <file name="core/site/src/setup/users.rs" role="src"/>
    <file name="core/site/src/wording/application.rs" role="src"/>
@@ -2340,6 +2350,7 @@
    <file name="php-ext/c/value.c" role="src"/>
    <file name="php-ext/c/value.h" role="src"/>
    <file name="php-ext/c/virtual_folder.c" role="src"/>
+   <file name="php-ext/c/worker.c" role="src"/>
    <file name="php-ext/config.m4" role="src"/>
    <file name="php-ext/src/api/change_set.rs" role="src"/>
    <file name="php-ext/src/api/change_set/parts.rs" role="src"/>
@@ -2383,6 +2394,7 @@
    <file name="php-ext/src/engine/mod.rs" role="src"/>
    <file name="php-ext/src/engine/sys.rs" role="src"/>
    <file name="php-ext/src/engine/zval.rs" role="src"/>
+   <file name="php-ext/src/env/applied_edits.rs" role="src"/>
    <file name="php-ext/src/env/cache.rs" role="src"/>
    <file name="php-ext/src/env/children.rs" role="src"/>
    <file name="php-ext/src/env/config_cache/builder.rs" role="src"/>
@@ -2398,6 +2410,7 @@
    <file name="php-ext/src/env/config_cache/sys.rs" role="src"/>
    <file name="php-ext/src/env/container.rs" role="src"/>
    <file name="php-ext/src/env/declared.rs" role="src"/>
+   <file name="php-ext/src/env/edited_file.rs" role="src"/>
    <file name="php-ext/src/env/edits.rs" role="src"/>
    <file name="php-ext/src/env/expanded.rs" role="src"/>
    <file name="php-ext/src/env/facts.rs" role="src"/>
@@ -2410,6 +2423,12 @@
    <file name="php-ext/src/env/mod.rs" role="src"/>
    <file name="php-ext/src/env/notes.rs" role="src"/>
    <file name="php-ext/src/env/opened.rs" role="src"/>
+   <file name="php-ext/src/env/restart/loops.rs" role="src"/>
+   <file name="php-ext/src/env/restart/mod.rs" role="src"/>
+   <file name="php-ext/src/env/restart/origin.rs" role="src"/>
+   <file name="php-ext/src/env/restart/progress.rs" role="src"/>
+   <file name="php-ext/src/env/restart/signals.rs" role="src"/>
+   <file name="php-ext/src/env/restart/sys.rs" role="src"/>
    <file name="php-ext/src/env/run.rs" role="src"/>
    <file name="php-ext/src/env/succession.rs" role="src"/>
    <file name="php-ext/src/env/supervision.rs" role="src"/>

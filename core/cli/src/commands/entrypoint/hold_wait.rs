@@ -16,20 +16,11 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub struct HoldWait {
     /// When a check has last made the container wait.
     last_refusal: Option<Instant>,
-    has_ended: bool,
 }
 
 impl HoldWait {
-    /// Notes that the application has started. What another host holds must not keep its worker from restarting.
-    pub fn end(&mut self) {
-        self.has_ended = true;
-    }
-
     /// Returns whether to wait for somebody to choose the variables. Fails instead once the start `has_timed_out`.
     pub fn should_wait(&mut self, reader: &VariableReader, has_timed_out: bool) -> Result<bool, Failure> {
-        if self.has_ended {
-            return Ok(false);
-        }
         let Some(environment) = &reader.name else {
             return Ok(false);
         };

@@ -41,12 +41,12 @@ pub fn wait_for_variables(
     store: &ContainerStore,
     reader: &VariableReader,
     mut copy: Option<&mut OutageCopy>,
-    hold_wait: &mut HoldWait,
     timeout: Duration,
 ) -> Result<CommandValues, Failure> {
     let started_at = Instant::now();
     let mut serving_since: Option<Instant> = None;
     let mut has_explained_wait = false;
+    let mut hold_wait = HoldWait::default();
     let mut cluster_wait = ClusterWait::new(processes.token().cloned());
 
     loop {

@@ -3,7 +3,7 @@
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::environments::WriteVariablesRequest;
-use cfgstore_client::{Client, Error, ErrorKind, Range, cause};
+use cfgstore_client::{Client, Error, ErrorKind, cause};
 use cfgstore_link_values::Fingerprint;
 use cfgstore_link_values::wording::displaced_advice;
 use cfgstore_local::environment::{EnvironmentCopy, Variables};
@@ -101,7 +101,7 @@ pub async fn accept_backup(
         accepts_backup: true,
         ..Default::default()
     };
-    let waiter = Waiter::prepare(client, &Range::prefix(environment.folder()), &writing.wait).await?;
+    let waiter = Waiter::for_variables(client, environment, &writing.wait).await?;
     let response = client.write_variables(request, &writing.intent.comment).await?;
     report_written(response.header.unwrap_or_default().revision, waiter, output).await
 }
