@@ -3,7 +3,7 @@
 //! An entry names an event in a host's reports by that host's own clock, so all members agree on it. It never covers a
 //! later event: a host counts again with its next report, and a worker once it leaves again.
 //!
-//! `/_cfgstore/env/forgotten/NAME` holds a [`Forgotten`] as JSON.
+//! `/_cfgstore/env/forgotten/NAME` holds a [`Forgotten`] as JSON, with a version.
 
 use bytes::Bytes;
 use cfgstore_client::environment::Name;
@@ -12,14 +12,16 @@ use cfgstore_proto::cfgstore::v1::{HostReport, Remark};
 use cfgstore_store::State;
 use serde::{Deserialize, Serialize};
 
+const VERSION: u32 = 1;
 /// The most entries of each kind. The oldest ones make room.
 const MAX_ENTRIES: usize = 1_000;
 /// A remark has its age in whole seconds, and a scan takes time, so two reports differ on the time of one event.
 const EVENT_TIME_ERROR_MS: u64 = 2_000;
 
 /// What the status of one environment disregards.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub struct Forgotten {
+    version: u32,
     hosts: Vec<LastReport>,
     workers: Vec<MissingWorkers>,
 }
@@ -47,10 +49,19 @@ pub fn record_key(environment: &Name) -> Bytes {
 
 impl Forgotten {
     pub fn of(state: &State, environment: &Name) -> Forgotten {
-        let Some(record) = state.get(&record_key(environment)) else {
-            return Forgotten::default();
-        };
-        serde_json::from_slice(record.value()).unwrap_or_default()
+        let record = state.get(&record_key(environment));
+        let stored = record.and_then(|record| Forgotten::decode(record.value()));
+        stored.unwrap_or(Forgotten {
+            version: VERSION,
+            hosts: Vec::new(),
+            workers: Vec::new(),
+        })
+    }
+
+    /// A record of another version forgets nothing, so the status errs towards "outdated".
+    fn decode(json: &[u8]) -> Option<Forgotten> {
+        let forgotten: Forgotten = serde_json::from_slice(json).ok()?;
+        (forgotten.version == VERSION).then_some(forgotten)
     }
 
     pub fn encode(&self) -> Bytes {
@@ -109,11 +120,14 @@ fn event_unix_ms(report: &HostReport, remark: &Remark) -> u64 {
 mod tests {
     use super::*;
 
-    const FIRST_FORMAT: &str = r#"{"hosts":[{"instance":7,"uptime_ms":500}],"workers":[{"host":"web","name":"artisan","count":2,"ended_unix_ms":40000}]}"#;
+    const FIRST_FORMAT: &str = r#"{"version":1,"hosts":[{"instance":7,"uptime_ms":500}],"workers":[{"host":"web","name":"artisan","count":2,"ended_unix_ms":40000}]}"#;
 
     #[test]
     fn the_first_format_opens_and_covers_no_later_event() {
-        let forgotten: Forgotten = serde_json::from_str(FIRST_FORMAT).unwrap();
+        let later = FIRST_FORMAT.replace(r#""version":1"#, r#""version":2"#);
+        assert!(Forgotten::decode(later.as_bytes()).is_none());
+
+        let forgotten = Forgotten::decode(FIRST_FORMAT.as_bytes()).unwrap();
         for (instance, uptime_ms, expected) in [(7, 500, true), (7, 501, false), (8, 1, false)] {
             let report = HostReport {
                 instance,
