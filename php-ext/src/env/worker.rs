@@ -153,6 +153,7 @@ impl WorkerMonitor {
             call_timeout: CALL_TIMEOUT,
             ..store.source().options().clone()
         };
+        Restart::remember_command();
         let manual_role = Role::of(command, &STARTUP_ENV);
         self.watch.set(Some(Box::new(ChangeWatch {
             linked_path: linked_path.clone(),

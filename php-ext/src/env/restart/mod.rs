@@ -29,7 +29,7 @@ use progress::Progress;
 /// The variable that holds the [`Handover`] as JSON. The application never sees it.
 const HANDOVER_VARIABLE: &str = "CFGSTORE_WORKER_HANDOVER";
 
-/// It is empty in a web server, and without `/proc`.
+/// It is empty in a web server.
 static ORIGIN: OnceLock<Origin> = OnceLock::new();
 /// The handover as JSON, and the streams for the successor, once the restart is certain.
 static DUE_RESTART: Mutex<Option<(String, StandardStreams)>> = Mutex::new(None);
@@ -101,6 +101,14 @@ impl Restart {
         }
         if self.awaits_loop.take() {
             signals::stop_recording();
+        }
+    }
+
+    /// Runs before the script of a linked command.
+    pub fn remember_command() {
+        if let Some(origin) = ORIGIN.get() {
+            // After a failure, the worker keeps running at a change, and the status asks for its restart.
+            let _ = origin.read_command();
         }
     }
 

@@ -5,6 +5,7 @@ use std::ffi::{CStr, CString, OsStr, OsString, c_char, c_int};
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::{env, fs, io, ptr};
 
 use cfgstore_links::deployment::is_same_file;
@@ -12,22 +13,34 @@ use cfgstore_links::deployment::is_same_file;
 use super::signals;
 
 const OWN_PROGRAM: &str = "/proc/self/exe";
+/// PHP opens only a few files before it runs the script, and those get the lowest free descriptors.
+const LOW_DESCRIPTORS: RawFd = 64;
 
 /// What a process has got from its parent, and PHP or the application may change.
 pub struct Origin {
-    program: PathBuf,
-    /// Each argument ends with a NUL byte.
-    command_line: Vec<u8>,
+    /// It is empty in a command that is not linked, and without `/proc`.
+    command: OnceLock<Command>,
     variables: Vec<(OsString, OsString)>,
     directory: PathBuf,
-    descriptors: Vec<RawFd>,
+    /// The low descriptors that the parent has not passed on.
+    free_descriptors: Vec<RawFd>,
     umask: libc::mode_t,
     /// `nohup` ignores SIGHUP, for example. The engine puts a handler in its place, which an exec would reset.
     pub ignored_signals: Vec<c_int>,
 }
 
+/// The part of the origin that comes from `/proc`.
+struct Command {
+    program: PathBuf,
+    /// Each argument ends with a NUL byte.
+    line: Vec<u8>,
+    /// The descriptors that the parent has passed on.
+    descriptors: Vec<RawFd>,
+}
+
 impl Origin {
-    /// Must run at module startup, before the engine handles signals and opens the script.
+    /// Must run at module startup, before the engine handles signals and opens the script. Every command pays for
+    /// this, so it reads no file.
     pub fn capture() -> io::Result<Origin> {
         // SAFETY: only one thread runs, so nobody creates a file between the two calls.
         let umask = unsafe {
@@ -36,25 +49,40 @@ impl Origin {
             umask
         };
         Ok(Origin {
-            program: own_program()?,
-            command_line: fs::read("/proc/self/cmdline")?,
+            command: OnceLock::new(),
             variables: env::vars_os().collect(),
             directory: env::current_dir()?,
-            descriptors: inheritable_descriptors()?,
+            free_descriptors: free_descriptors()?,
             umask,
             ignored_signals: signals::ignored(),
         })
     }
 
+    /// Completes the origin. It must run before the script, whose process title would overwrite the command line.
+    pub fn read_command(&self) -> io::Result<()> {
+        let mut descriptors = inheritable_descriptors()?;
+        descriptors.retain(|descriptor| !self.free_descriptors.contains(descriptor));
+        let _ = self.command.set(Command {
+            program: own_program()?,
+            line: fs::read("/proc/self/cmdline")?,
+            descriptors,
+        });
+        Ok(())
+    }
+
     /// Returns whether PHP and the directory still exist. A deployment may have deleted the release, for example.
     pub fn exists(&self) -> bool {
-        self.program.is_file() && self.directory.is_dir()
+        self.command
+            .get()
+            .is_some_and(|command| command.program.is_file())
+            && self.directory.is_dir()
     }
 
     /// Replaces this program, and gives the new one a further variable. It returns only after a failure.
     pub fn execute(&self, streams: &StandardStreams, variable: (&str, &str)) -> io::Result<Infallible> {
-        let program = CString::new(self.program.as_os_str().as_bytes())?;
-        let words = self.command_line.split_inclusive(|byte| *byte == 0);
+        let command = self.command.get().ok_or(io::ErrorKind::NotFound)?;
+        let program = CString::new(command.program.as_os_str().as_bytes())?;
+        let words = command.line.split_inclusive(|byte| *byte == 0);
         let arguments = Vec::from_iter(words.filter_map(|word| CStr::from_bytes_with_nul(word).ok()));
 
         let mut lines = vec![CString::new(format!("{}={}", variable.0, variable.1))?];
@@ -67,7 +95,7 @@ impl Origin {
         unsafe { libc::fflush(ptr::null_mut()) };
         streams.restore();
         for descriptor in inheritable_descriptors()? {
-            if !self.descriptors.contains(&descriptor) {
+            if !command.descriptors.contains(&descriptor) {
                 // SAFETY: the call takes no pointer.
                 unsafe { libc::fcntl(descriptor, libc::F_SETFD, libc::FD_CLOEXEC) };
             }
@@ -121,6 +149,21 @@ fn own_program() -> io::Result<PathBuf> {
         // A script with `#!/usr/bin/php` was executed.
         _ => fs::read_link(OWN_PROGRAM),
     }
+}
+
+/// Lists the low descriptors that are not open, with one system call.
+fn free_descriptors() -> io::Result<Vec<RawFd>> {
+    let mut entries = Vec::from_iter((0..LOW_DESCRIPTORS).map(|fd| libc::pollfd {
+        fd,
+        events: 0,
+        revents: 0,
+    }));
+    // SAFETY: the entries come with their number.
+    if unsafe { libc::poll(entries.as_mut_ptr(), entries.len() as libc::nfds_t, 0) } < 0 {
+        return Err(io::Error::last_os_error());
+    }
+    let free = entries.iter().filter(|entry| entry.revents == libc::POLLNVAL);
+    Ok(free.map(|entry| entry.fd).collect())
 }
 
 /// Lists the descriptors that an exec would leave open.
