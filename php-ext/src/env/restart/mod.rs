@@ -104,7 +104,7 @@ impl Restart {
         }
     }
 
-    /// Runs before the script of a linked command.
+    /// Runs when a command gets its link, which is usually before its script starts.
     pub fn remember_command() {
         if let Some(origin) = ORIGIN.get() {
             // After a failure, the worker keeps running at a change, and the status asks for its restart.

@@ -58,13 +58,19 @@ impl Origin {
         })
     }
 
-    /// Completes the origin. It must run before the script, whose process title would overwrite the command line.
+    /// Completes the origin. It should run before the script, whose process title would overwrite the command line.
     pub fn read_command(&self) -> io::Result<()> {
+        let line = fs::read("/proc/self/cmdline")?;
+        // A script that gets its link late may have set a title already, which leaves only one word.
+        if line.split(|byte| *byte == 0).nth(1).is_none_or(<[u8]>::is_empty) {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+
         let mut descriptors = inheritable_descriptors()?;
         descriptors.retain(|descriptor| !self.free_descriptors.contains(descriptor));
         let _ = self.command.set(Command {
             program: own_program()?,
-            line: fs::read("/proc/self/cmdline")?,
+            line,
             descriptors,
         });
         Ok(())
