@@ -89,7 +89,9 @@ class Journey:
         shop.start_worker()
         finish_job = shop.start_job()
         with shop.traffic() as reports:
-            self.change_user(self.a, "shop2", "--wait")
+            # With --wait, the command would wait for the job.
+            self.change_user(self.a, "shop2")
+            eventually(lambda: shop.page() == report("shop2"), "the first request with the new password")
             shop.check(report("shop2"))
             assert finish_job() == report("shop1")
             eventually(lambda: "restarts with the new ones" in shop.logs(), "the worker's restart")

@@ -16,7 +16,7 @@ use cfgstore_site::host_server::with_host_copy;
 use crate::arguments::env::Writing;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::steps::wait::{Waiter, report_written};
+use crate::steps::wait::{Deadline, Waiter, report_written};
 
 /// Returns this host's variables without its overrides, if the store would give older ones because of a restore.
 pub async fn read_held(client: &Client, environment: &Name) -> Option<Variables> {
@@ -89,8 +89,15 @@ pub async fn is_held_anywhere(client: &Client, environment: &Name) -> bool {
 
 /// Fails if an exported copy would have older values than some host.
 pub async fn check_nothing_is_held(client: &Client, environment: &Name) -> Result<(), Error> {
-    if !is_held_anywhere(client, environment).await {
-        return Ok(());
+    // A script exports right after the import that ends the hold, and the hosts have yet to report that.
+    let mut deadline = Deadline::after(super::status::HOST_REPORT_TIMEOUT);
+    loop {
+        if !is_held_anywhere(client, environment).await {
+            return Ok(());
+        }
+        if !deadline.pause().await {
+            break;
+        }
     }
     let message = cause!(
         "nothing is exported, because the store has a backup's values of {environment}, and `cfgctl env status {environment}` names a host with newer ones"

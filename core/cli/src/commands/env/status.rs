@@ -39,7 +39,7 @@ use cfgstore_site::link::{
 use cfgstore_site::wording::{describe_missing_extension, describe_uncovered_target, describe_unrelated_php};
 
 /// A host reports on a change within this time.
-const HOST_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const HOST_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Polls the cluster until there is a verdict, and prints it. The command fails unless every host is current.
 pub async fn run(connection: &Connection, arguments: &Status, output: &mut Output) -> Result<(), Failure> {
