@@ -47,15 +47,21 @@ pub fn record_key(environment: &Name) -> Bytes {
     format!("/_cfgstore/env/forgotten/{environment}").into()
 }
 
+impl Default for Forgotten {
+    fn default() -> Forgotten {
+        Forgotten {
+            version: VERSION,
+            hosts: Vec::new(),
+            workers: Vec::new(),
+        }
+    }
+}
+
 impl Forgotten {
     pub fn of(state: &State, environment: &Name) -> Forgotten {
         let record = state.get(&record_key(environment));
         let stored = record.and_then(|record| Forgotten::decode(record.value()));
-        stored.unwrap_or(Forgotten {
-            version: VERSION,
-            hosts: Vec::new(),
-            workers: Vec::new(),
-        })
+        stored.unwrap_or_default()
     }
 
     /// A record of another version forgets nothing, so the status errs towards "outdated".
