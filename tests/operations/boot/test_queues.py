@@ -32,7 +32,7 @@ def test_twenty_changes_under_systemd_with_its_defaults(folder):
     with contextlib.closing(Guest(folder, packages)) as guest:
         guest.boot()
         guest.finish_boot()
-        guest.run(f"""tar -xPf /mnt/shop.tar; apt-get install -y /mnt/{{cfgstore_,php}}*.deb
+        guest.run("""tar -xPf /mnt/shop.tar; apt-get install -y /mnt/{cfgstore_,php}*.deb
             cfgctl env create shop/prod
             cfgctl env set shop/prod APP_ENV=prod MAIL_FROM_NAME=v0 APP_SECRET=correct-horse-0815""")
         for server in servers:
