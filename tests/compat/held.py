@@ -43,9 +43,11 @@ def content(server):
         return json.loads(server.ctl("env", "export", ENV, "--json", *options))["variables"]
 
     eventually(lambda: server.try_ctl("env", "export", ENV, "--host-copy").returncode == 0, "the mirror")
+    # Without a revision, `env get` gives the held value.
+    revision = server.v3("maintenance/status")["header"]["revision"]
     return {
         "served": variables("--host-copy"),
-        "stored": server.ctl("env", "get", ENV, "DB_PASSWORD"),
+        "stored": server.ctl("env", "get", ENV, "DB_PASSWORD", f"--revision={revision}"),
         "records": [server.ctl("get", "--prefix", f"/_cfgstore/env/{it}/") for it in ("released", "revoked")],
     }
 
