@@ -108,14 +108,16 @@ def test_a_backup_command_counts_once_it_has_succeeded(move):
     move.write({".env": f"DB_PASSWORD={PASSWORD}\n"}).plan("--no-check")
     host, command, remote = move.host, ("env", "clean", move.dir, "--yes"), move.world.dir / "remote"
     host.ctl("env", "recovery-key", move.world.dir / "recovery.key")
-    file = host.ctl("backup", "create").strip()
+    host.ctl("backup", "create")
     host.flags.append(f"--on-backup=cp -t {remote}")
     assert "another machine" in refusal(host.restart(), *command)
 
-    remote.mkdir()
-    os.truncate(file, 2000)
+    # The newest backup may be a scheduled one, so the schedule ends before the damage.
     host.flags.append("--backup-interval=0")
-    host.restart()
+    host.stop()
+    os.truncate(max(move.world.dir.glob("backups/cfgstore-*.tar.gz")), 2000)
+    remote.mkdir()
+    host.start()
     eventually(lambda: "does not count" in host.try_ctl("cluster", "status").stdout)
     assert "another machine" in refusal(host, *command)
 
