@@ -28,6 +28,8 @@ def seen(site, *folders):
     return [site.sh(f"CFGSTORE_LINK=on php {it}/index.php") for it in folders]
 
 
+# Doctor examines every pool that it sees, and would wait for the store of another test that ends meanwhile.
+@pytest.mark.isolated
 def test_a_symlink_gives_the_variables_to_shared_code_but_not_to_another_application(site):
     install(site.linked(), ".", "..", "../blog", "../shared")
     own = {"vendor": "blog/vendor", "public/files": "shared/public", "public/wp": "wordpress"}
@@ -113,6 +115,7 @@ def test_the_link_of_an_inner_deployment_outranks_the_one_around_it(site):
     assert seen(site, "staging/current/public", "staging/out/2/public") == [URL, URL]
 
 
+@pytest.mark.isolated
 def test_files_must_not_outrank_the_link(site):
     install(site, ".")
     site.write("composer.json", '{"extra": {"runtime": {"dotenv_overload": true}}}')
