@@ -62,6 +62,7 @@ def move(site):
     site.host.run(f"echo '@daily root . {site.root}/{site.framework.dotenv}; mysqldump' >/etc/cron.d/dump")
     refusal = site.host.run(f"{clean} --yes || true")
     assert "began before the link" in refusal and "/etc/cron.d/dump reads" in refusal
+    site.host.run(f"echo '@daily root cfgctl env run {site.name}/prod -- mysqldump' >/etc/cron.d/dump")
     site.run(re.search(RESTART, printed)[1])
     eventually(lambda: "restarted" in site.logs(), "the worker's restart")
     without_ssh = re.sub(r"ssh other-host '(.*)'", r"\1", save_backup)
