@@ -156,7 +156,8 @@ def test_a_member_whose_removal_is_half_done_joins_as_a_new_one(world, a):
 def test_hosts_follow_a_restore_to_another_address(world, a):
     web = add_host(a, world.store(), "--prefix=/shop/")
     scaled = world.host("scaled", variables={TOKEN: token(a)}).start()
-    file, new = a.ctl("backup", "create").strip(), world.store()
+    # A restore also reads the newer backups beside its file, and those may know the late host.
+    file, new = shutil.copy(a.ctl("backup", "create").strip(), world.dir), world.store()
     late = add_host(a, world.store(), "--prefix=/shop/")
     a.kill()
     new.ctl("backup", "restore", file, master_key(a), "--name=new", *placement(new))
