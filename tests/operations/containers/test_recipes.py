@@ -89,10 +89,10 @@ def test_compose_survives_a_reboot_and_the_loss_of_its_volumes(world, engine):
 
 def test_the_status_and_the_log_name_what_keeps_a_worker_on_old_values(world, engine):
     project = compose(engine, Shop(world, without="RUN docker-php-ext-install pcntl"))
-    store, settings = project["store"], project.services["scheduler"]["environment"]
+    store, own = project["store"], project.services["scheduler"]["environment"] | VARIABLES | {"DB_PASSWORD": "old"}
     project["worker"].container.until("docker-php-ext-install pcntl")
-    scheduler = project.create("scheduler", environment=settings | VARIABLES | {"DB_PASSWORD": "old"}).container
-    scheduler.until("own DB_PASSWORD differs")
+    project.create("scheduler", environment=own, restart="no").container.until("this command does not run")
+    project.create("php-fpm", environment=own).container.until("own DB_PASSWORD differs")
     store.ctl("env", "set", "shop/prod", "MAIL_FROM_NAME=Second", "DB_PASSWORD=rotated")
     project["worker"].container.until("lacks pcntl")
     eventually(lambda: all(it in status(store) for it in ("pcntl", "own DB_PASSWORD instead")))
