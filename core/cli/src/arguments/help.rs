@@ -65,7 +65,7 @@ pub const GROUPS: &[(&str, &str)] = &[
 pub const ENV_GROUPS: &[(&str, &str)] = &[
     ("Move an application into the store", "setup clean import"),
     ("Read and change variables", "list get set unset override"),
-    ("Check what applications get", "status explain"),
+    ("Check what applications get", "status forget explain"),
     (
         "Give variables to applications",
         "link unlink links admit run export",
