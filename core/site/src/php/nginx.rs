@@ -29,13 +29,19 @@ struct ConfigLine {
 
 /// Returns the parameters of each `server` block that has a line which `mentions_site` accepts.
 pub fn find_fastcgi_params(mentions_site: impl Fn(&str) -> bool) -> Vec<FastcgiParam> {
-    let mut configuration = Configuration::default();
-    configuration.add_file(&Path::new(NGINX_CONFIG_FOLDER).join("nginx.conf"), &[]);
-
-    // Braces are not matched. A block simply lasts from one `server` line to the next.
-    let blocks = configuration.lines.split(|line| begins_server(&line.text));
+    let configuration = Configuration::read();
+    let blocks = configuration.blocks();
     let site_blocks = blocks.filter(|block| block.iter().any(|line| mentions_site(&line.text)));
     site_blocks.flatten().filter_map(parse_fastcgi_param).collect()
+}
+
+/// Returns the parameters of each `server` block that has no line which `mentions_site` accepts.
+pub fn find_params_of_other_sites(mentions_site: impl Fn(&str) -> bool) -> Vec<FastcgiParam> {
+    let configuration = Configuration::read();
+    // Every site may inherit what precedes the first `server`.
+    let blocks = configuration.blocks().skip(1);
+    let other_blocks = blocks.filter(|block| !block.iter().any(|line| mentions_site(&line.text)));
+    other_blocks.flatten().filter_map(parse_fastcgi_param).collect()
 }
 
 /// The lines of nginx's configuration, with all includes expanded.
@@ -47,6 +53,17 @@ struct Configuration {
 }
 
 impl Configuration {
+    fn read() -> Configuration {
+        let mut configuration = Configuration::default();
+        configuration.add_file(&Path::new(NGINX_CONFIG_FOLDER).join("nginx.conf"), &[]);
+        configuration
+    }
+
+    /// Splits the lines into blocks. Braces are not matched: a block simply lasts from one `server` line to the next.
+    fn blocks(&self) -> impl Iterator<Item = &[ConfigLine]> {
+        self.lines.split(|line| begins_server(&line.text))
+    }
+
     /// Adds the lines of a file, with those of the files that it includes in their place. `parents` are the files that
     /// have included this one, by which a cycle is found.
     fn add_file(&mut self, file: &Path, parents: &[&Path]) {

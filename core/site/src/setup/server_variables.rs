@@ -10,6 +10,7 @@ use cfgstore_links::dotenv::ReadText;
 use super::plan::SetupPlan;
 use crate::php::jobs::absolute_paths_in;
 use crate::php::mentions::{self, Mentions};
+use crate::php::nginx::{self, FastcgiParam};
 
 /// The result of the search.
 #[derive(Default)]
@@ -56,9 +57,10 @@ impl SetupPlan {
 
         let own = Mentions::find(own_files, &self.reader, stored);
         let mut of_servers = Mentions::find(mentions::find_config_paths(), &self.reader, stored);
+        let of_other_sites = nginx::find_params_of_other_sites(|line| self.has_path_of_site(line));
         let mut site_files = own.names_by_file;
         for (file, names) in of_servers.names_by_file {
-            if self.is_configured_by(&file, &names) {
+            if self.is_configured_by(&file, &names, &of_other_sites) {
                 site_files.insert(file, names);
             } else {
                 found.elsewhere.insert(file, names);
@@ -74,16 +76,27 @@ impl SetupPlan {
         found
     }
 
-    /// Returns whether a web server's file, which mentions these `names`, also has a path in the site. A parameter of
-    /// nginx whose value is known does not count, because it is compared exactly.
-    fn is_configured_by(&self, file: &Path, names: &BTreeSet<String>) -> bool {
-        let is_compared = |name: &String| self.nginx_params.iter().any(|parameter| parameter.name == *name);
-        if names.iter().all(is_compared) {
-            return false;
-        }
+    /// Returns whether a web server's file, which mentions these `names`, also has a path in the site. Two kinds of
+    /// nginx's parameters do not count: the site's own, which are compared exactly, and those `of_other_sites`.
+    fn is_configured_by(
+        &self,
+        file: &Path,
+        names: &BTreeSet<String>,
+        of_other_sites: &[FastcgiParam],
+    ) -> bool {
+        let real_file = file.canonicalize().ok();
+        let is_in_file = |parameter: &FastcgiParam| parameter.file.canonicalize().ok() == real_file;
+        let is_known = |name: &String| {
+            self.nginx_params.iter().any(|own| own.name == *name)
+                || of_other_sites
+                    .iter()
+                    .any(|other| other.name == *name && is_in_file(other))
+        };
+        !names.iter().all(is_known) && self.has_path_of_site(&self.reader.text_of(file))
+    }
 
+    fn has_path_of_site(&self, text: &str) -> bool {
         let typed = std::path::absolute(&self.requested.directory).unwrap_or_else(|_| self.site.root.clone());
-        let text = self.reader.text_of(file);
-        absolute_paths_in(&text).any(|path| path.starts_with(&self.site.root) || path.starts_with(&typed))
+        absolute_paths_in(text).any(|path| path.starts_with(&self.site.root) || path.starts_with(&typed))
     }
 }
