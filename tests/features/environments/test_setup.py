@@ -119,18 +119,23 @@ def test_the_plan_covers_later_copies(move, target, line):
 
 
 def test_the_plan_takes_no_neighbour_for_a_copy(move):
-    targets = {"a": "deployments/shop", "b": "shop-1", "c": "disk/shop"}
+    targets = {"a": "deployments/shop", "b": "shop-1", "c": "disk/shop", "d": "out/1f2e3d4"}
     move.write({f"{it}/.env": DOTENV for it in (*targets.values(), "current")})
     for name, target in targets.items():
         (move.dir / name).symlink_to(target)
     top = move.dir
-    for name in "a", "b":
+    for name in "a", "b", "d":
         move.dir = top / name
         assert "--link" in move.refusal()
     for name in "c", "current":
         move.dir = top / name
         assert move.plan()["directories"] == [str(move.dir)]
         assert "remove" in move.clean()
+
+    move.dir = top / "a"
+    move.plan("--link", move.dir)
+    move.allow_cleaning()
+    assert "covers only the target" in refusal(move.host, "env", "clean", move.dir, "--yes")
 
 
 def test_link_and_unlink_cover_every_line_and_a_repetition_undoes_nothing(move):

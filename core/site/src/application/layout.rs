@@ -73,6 +73,21 @@ pub(crate) fn is_named_by_date(folder: &Path) -> bool {
     numbers.any(|number| number.bytes().filter(u8::is_ascii_digit).count() >= MIN_DATE_DIGITS)
 }
 
+/// Returns whether deployments are likely to switch a symbolic link. One that merely leads to another disk stays.
+pub(crate) fn may_be_switched(symlink: &Path) -> io::Result<bool> {
+    let target = real_path(symlink)?;
+    let folder_of_copies = target.parent().unwrap_or(&target);
+    let name = target.file_name().unwrap_or_default().as_encoded_bytes();
+    let is_number_or_hash = name.iter().all(u8::is_ascii_hexdigit) && name.iter().any(u8::is_ascii_digit);
+
+    Ok(symlink.ends_with(CURRENT)
+        || folder_of_copies == real_path(&symlink.with_file_name("."))?
+        || is_releases_folder(folder_of_copies)
+        || is_named_by_date(&target)
+        || is_number_or_hash
+        || path_after_switch(symlink, &target).is_some())
+}
+
 impl DeploymentLayout {
     /// Finds the layout of the directory that the administrator has typed.
     pub fn detect(user_path: &Path) -> Result<DeploymentLayout, Error> {
@@ -134,16 +149,10 @@ impl DeploymentLayout {
         // A symbolic link with another name than `current` gives no pattern. If deployments may switch it to another
         // target, no directory is safe to link.
         if !switch_symlink.ends_with(CURRENT) {
-            // Switching is likely if its target lies beside it or among releases, has a date, or lies in a folder that
-            // PHP takes for a copy.
-            let may_be_switched = folder_of_copies == parent
-                || holds_releases
-                || is_named_by_date(&target)
-                || path_after_switch(switch_symlink, &target).is_some();
             return Ok(DeploymentLayout {
                 root: application.clone(),
                 application,
-                directory: (!may_be_switched).then_some(directory),
+                directory: (!may_be_switched(switch_symlink)?).then_some(directory),
             });
         }
 

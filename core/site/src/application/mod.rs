@@ -17,8 +17,8 @@ mod surprises;
 
 pub use cfgstore_links::frameworks::Framework;
 pub use destination::{ExportTarget, check_export_folder};
-pub(crate) use layout::is_named_by_date;
 pub use layout::{DeploymentLayout, placeholder_links};
+pub(crate) use layout::{is_named_by_date, may_be_switched};
 pub(crate) use loading::{LoadError, MAX_INPUT_BYTES};
 pub use loading::{
     find_dotenv_files, list_vault_secrets, load_directory, load_dotenv_values, load_file, load_values_from,

@@ -26,8 +26,8 @@ use super::files::{CLEANED_FILE_COMMENT, DotenvFile, SiteFiles, SkipReason, comp
 use super::known::StoredValueHistory;
 use super::site::LinkedSite;
 use crate::access::{Launcher, SiteReader, writer};
-use crate::application::compose;
 use crate::application::containers::list_containers;
+use crate::application::{compose, may_be_switched};
 use crate::link::{
     HostServers, HostUsage, LinkFinding, ServedRequest, SiteServers, check_covers_only_target,
     collect_non_empty, find_escaping_symlink, find_running_commands, linked_user_ids, probe_links,
@@ -301,10 +301,18 @@ impl<'a> CleanPlan<'a> {
         }
         self.check_php_servers(&mut findings);
         // A deployment may switch a symbolic link of which a link covers only the present target.
-        let only_targets = links
+        for finding in links
             .iter()
-            .filter_map(|link| check_covers_only_target(link, all));
-        findings.suspects.extend(only_targets.map(CleanFinding::Link));
+            .filter_map(|link| check_covers_only_target(link, all))
+        {
+            let list = match &finding {
+                LinkFinding::CoversOnlyTarget { symlink, .. } if may_be_switched(symlink).unwrap_or(true) => {
+                    &mut findings.suspects
+                }
+                _ => &mut findings.warnings,
+            };
+            list.push(CleanFinding::Link(finding));
+        }
         findings
             .suspects
             .extend(self.find_unlisted_tools().map(CleanFinding::Link));
