@@ -38,6 +38,8 @@ cfgctl env set shop/prod DB_HOST=db2 'CACHE_URL=redis://${DB_HOST}'
 cfgctl env list shop
 # Remove the moved lines from an application's files
 cfgctl env clean /var/www/shop
+# Stop waiting for a container that will not return
+cfgctl env forget shop/prod --host web-7
 # Store the variables that an application gets from its .env files
 cfgctl env import shop/prod /var/www/shop
 # Give the variables to an application's requests, commands and workers, as root

@@ -323,7 +323,7 @@ impl EnvironmentQuery<'_> {
             // The advice differs between a host and a container.
             finding.next_step = machine.adapt_hint(&finding.next_step);
             if !facts.is_reporting && (facts.has_failed_worker || host.manual.is_some()) {
-                wording::advise_forgetting(finding, &self.name, "--host", host.name);
+                wording::advise_forgetting(finding, &self.name, wording::Gone::Host, host.name);
             }
             if report.cannot_save && finding.cause == unsaved {
                 finding.is_transient = false;
@@ -452,7 +452,7 @@ impl EnvironmentQuery<'_> {
             };
             finding.next_step = machine.adapt_hint(&finding.next_step);
             if remark.kind() == RemarkKind::WorkerLeft && !finding.is_transient {
-                wording::advise_forgetting(&mut finding, &self.name, "--workers-on", &host.name);
+                wording::advise_forgetting(&mut finding, &self.name, wording::Gone::Workers, &host.name);
             }
 
             if !finding.state.is_empty() {
@@ -481,7 +481,7 @@ impl EnvironmentQuery<'_> {
         }
 
         let mut finding = describe_ended_container(has_failed, silence);
-        wording::advise_forgetting(&mut finding, &self.name, "--host", name);
+        wording::advise_forgetting(&mut finding, &self.name, wording::Gone::Host, name);
         let findings = vec![finding];
         Some(pb::EnvironmentOnHost {
             name: name.into(),

@@ -112,11 +112,20 @@ pub fn outdated_copy_finding(environment: &Name, secrets: &str) -> UsageFinding 
     outdated_finding("outdated_copy", message, &next_step)
 }
 
-/// Adds the command that forgets a finding to its next step. `option` is the one that takes the host's name.
-pub fn advise_forgetting(finding: &mut UsageFinding, environment: &Name, option: &str, host: &str) {
+/// What `cfgctl env forget` can forget of a host.
+pub enum Gone {
+    Host,
+    Workers,
+}
+
+/// Adds the command that forgets a finding to its next step.
+pub fn advise_forgetting(finding: &mut UsageFinding, environment: &Name, gone: Gone, host: &str) {
     let host = shell_word(host);
-    finding.next_step +=
-        &format!(". If it is gone for good, run `cfgctl env forget {environment} {option} {host}`");
+    let command = match gone {
+        Gone::Host => format!("`cfgctl env forget {environment} --host {host}`"),
+        Gone::Workers => format!("`cfgctl env forget {environment} --workers-on {host}`"),
+    };
+    finding.next_step += &format!(". If it is gone for good, run {command}");
 }
 
 /// Why `cfgctl env forget` forgets nothing.
