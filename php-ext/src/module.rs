@@ -137,6 +137,7 @@ extern "C" fn request_shutdown(_type: i32, _module: i32) -> i32 {
     globals().stats.set_outcome(is_fatal);
     ignore_panic(|| globals().locks.release_all());
     ignore_panic(|| globals().registry.drop_request_values());
+    ignore_panic(|| globals().env.end_script());
     SUCCESS
 }
 

@@ -6,7 +6,8 @@
 //! | by a web request, if the variable is secret or protected | It is refused and undone. |
 //! | by a command, which may be a deployment that brings old values | It has no effect, and is logged. |
 //!
-//! An edit that stays makes the host outdated.
+//! An edit that stays makes the host outdated. A later write to the store *overrules* it, and the next web request that
+//! writes the file removes its line and its record.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -40,6 +41,8 @@ pub enum Refusal {
     Protected(Vec<String>),
     /// The store has not said whether the variables are protected.
     UnknownProtection(Error),
+    /// The write has changed nothing, and may have been meant to choose these overruled values again.
+    Overruled(Vec<String>),
     /// The record could not be written.
     NotRecorded(io::Error),
 }
@@ -246,6 +249,68 @@ impl Edit<'_> {
         file.sync_data()
     }
 
+    /// Removes the records that the store has overruled, and their lines if those still have other values. A page could
+    /// never choose such a value again, because its write would change nothing. Returns the names of the removed lines.
+    pub fn remove_overruled(&self) -> io::Result<Vec<String>> {
+        // Neither a saved copy nor the values of a canary show what the store has decided.
+        if self.stored.is_saved || !self.stored.canaries.is_empty() {
+            return Ok(Vec::new());
+        }
+        let original = fs::read_to_string(&self.file)?;
+        let first_text = &self.written.first_text;
+        let (mut text, mut removed) = (original.clone(), Vec::new());
+        for (name, state) in &self.stored.editable {
+            if !dotenv::has_edit_record(first_text, name) {
+                continue;
+            }
+            // A record may also be newer than this script's variables, as in a worker of Octane.
+            let revision = revision_in(&state.record(name));
+            let is_record = |line: &str| dotenv::has_edit_record(line, name);
+            let is_overruled = |line: &str| !state.is_recorded(name, line) && revision_in(line) < revision;
+            text = without_lines(&text, |line| is_record(line) && is_overruled(line));
+
+            let mut records = first_text
+                .lines()
+                .chain(text.lines())
+                .filter(|line| is_record(line));
+            if records.all(is_overruled)
+                && let Some(Some(value)) = self.lines.get(name)
+                && self.stored_values.get(name) != Some(value)
+                && !value.contains('\n')
+                && let Some(shorter) = self.without_assignment(&text, name)
+            {
+                text = shorter;
+                removed.push(name.clone());
+            }
+        }
+
+        if text != original {
+            // The file is never empty meanwhile, and needs no new space.
+            let mut file = File::options().write(true).open(&self.file)?;
+            file.write_all(text.as_bytes())?;
+            file.set_len(text.len() as u64)?;
+            file.sync_data()?;
+        }
+        Ok(removed)
+    }
+
+    /// Returns the file's `text` without a variable, or `None` if that would change any other.
+    fn without_assignment(&self, text: &str, name: &str) -> Option<String> {
+        let values_of = |text: &str| {
+            let (file, files) = (&self.file, std::slice::from_ref(&self.file));
+            let lines =
+                dotenv::read_last_assignments(&EarlierText { file, text }, files, &self.stored_values);
+            BTreeMap::from_iter(lines.into_iter().map(|(name, line)| (name, line.value)))
+        };
+        let shorter = without_lines(text, |line| {
+            let assignment = line.trim_start().trim_start_matches("export ").split_once('=');
+            assignment.is_some_and(|(assigned, _)| assigned.trim() == name)
+        });
+        let mut expected = values_of(text);
+        expected.remove(name);
+        (values_of(&shorter) == expected).then_some(shorter)
+    }
+
     /// Returns the names in the file whose lines have no effect.
     fn ignored_names(&self) -> Vec<String> {
         let (files, stored) = (&self.files, &self.stored_values);
@@ -323,6 +388,17 @@ impl Edit<'_> {
         }
         Some((snapshot.revision(), undecided))
     }
+}
+
+/// Returns the revision of the stored variable, with which a record ends.
+fn revision_in(record: &str) -> Option<i64> {
+    record.split_whitespace().next_back()?.parse().ok()
+}
+
+fn without_lines(text: &str, is_unwanted: impl Fn(&str) -> bool) -> String {
+    text.split_inclusive('\n')
+        .filter(|line| !is_unwanted(line))
+        .collect()
 }
 
 fn store_options() -> cfgstore_client::Result<Options> {

@@ -325,7 +325,23 @@ impl TrackedFile {
             return Ok(Some(self.describe(link, &refusal)));
         }
 
+        // After a failure, the store still outranks those lines, and the status names them.
+        let overruled = if applies {
+            edit.remove_overruled().unwrap_or_default()
+        } else {
+            Vec::new()
+        };
         applied_edits::announce_edit();
+        if !overruled.is_empty() {
+            if !edit.has_changed_lines {
+                return Ok(Some(self.describe(link, &Refusal::Overruled(overruled))));
+            }
+            left_out::log_error(wording::overruled_lines_removed(
+                link,
+                &self.written.path,
+                &overruled,
+            ))?;
+        }
         edit.report_ignored_edits()?;
         self.is_unchanged = applies && !edit.has_changed_lines;
         Ok(None)

@@ -175,6 +175,12 @@ impl Environment {
             || (facts::STARTUP_ENV.parent_link.is_some() && facts::is_cli_or_cli_server())
     }
 
+    /// Runs after the script, before PHP frees its resources.
+    #[inline]
+    pub fn end_script(&self) {
+        self.worker.end_script();
+    }
+
     /// Runs after all PHP code.
     #[inline]
     pub fn end_request(&self) {
@@ -185,6 +191,7 @@ impl Environment {
         self.edits.end_request();
         self.config_cache.folder.clear();
         if self.decision.take().is_some() {
+            self.worker.retry_if_failed();
             self.variable_set.take();
             self.stored_set.take();
             self.applied_edits.end_request();

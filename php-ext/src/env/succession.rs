@@ -17,6 +17,7 @@ use cfgstore_links::frameworks::{self, laravel};
 use cfgstore_links::{Link, LinkedPath, PhpCommand, Role};
 use cfgstore_mirror::boot_ms;
 
+use super::restart::Retry;
 use super::{notes, supervision, sys};
 use crate::module::globals;
 
@@ -28,7 +29,7 @@ const HEARTBEAT_INTERVAL_MS: u64 = 5_000;
 const CRASH_EXIT_CODES: [i32; 2] = [1, 255];
 /// The exit codes of a normal end: 0, and the 12 with which Laravel exits at its memory limit. Any other code may be
 /// that of an exception, which Symfony uses as its exit code.
-const CLEAN_EXIT_CODES: [i32; 2] = [0, 12];
+pub const CLEAN_EXIT_CODES: [i32; 2] = [0, 12];
 
 /// The state of this worker's reports.
 pub struct WorkerLifecycle {
@@ -46,8 +47,13 @@ pub struct WorkerLifecycle {
 
 impl WorkerLifecycle {
     /// Reports that a worker is starting. Returns `None` for a command that is no worker, that is meant to end soon, or
-    /// that Horizon supervises.
-    pub fn report_start(link: &Link, command: &PhpCommand, role: Role) -> Option<WorkerLifecycle> {
+    /// that Horizon supervises. With a `retry`, the same process has failed before, and keeps its slot.
+    pub fn report_start(
+        link: &Link,
+        command: &PhpCommand,
+        role: Role,
+        retry: Option<Retry>,
+    ) -> Option<WorkerLifecycle> {
         let ends_soon = |argument: &String| laravel::SHORT_LIVED_OPTIONS.contains(&argument.as_str());
         let is_child_of_horizon = command.subcommand().starts_with("horizon:");
         if !role.is_queue_worker() || is_child_of_horizon || command.arguments.iter().any(ends_soon) {
@@ -72,7 +78,14 @@ impl WorkerLifecycle {
 
         if let Some(dir) = notes_dir() {
             // Without a note, the status only says less. So a failure is no error.
-            let _ = worker.take_over_slot(link, &dir);
+            if let Some(retry) = retry {
+                worker.seat = retry.seat;
+                worker.predecessor = Some(Stage::Failed);
+                worker.is_after_change = true;
+                let _ = worker.save_stage(link, &dir);
+            } else {
+                let _ = worker.take_over_slot(link, &dir);
+            }
         }
         Some(WorkerLifecycle {
             is_horizon_master_in_container: matches!(role, Role::Horizon | Role::ManualRestartHorizon)
@@ -127,6 +140,15 @@ impl WorkerLifecycle {
         }
 
         self.report_stage(Stage::Left);
+    }
+
+    /// Reports that the worker has failed after a change, and will try again. Returns the id of its slot.
+    pub fn report_failed_trial(mut self) -> u64 {
+        self.worker.is_after_change = true;
+        // On a host, a worker that has seemed to work has no note any more, and only this stage begins one.
+        self.report_stage(Stage::Left);
+        self.report_stage(Stage::Failed);
+        self.worker.seat
     }
 
     /// Reports the final stage when the worker exits. `was_stopped` says whether a stop has cancelled its restart.

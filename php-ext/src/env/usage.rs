@@ -175,6 +175,10 @@ impl UsageReporter {
         }
     }
 
+    pub fn drop_record(&self) {
+        self.record.take();
+    }
+
     #[inline]
     pub fn end_request(&self) {
         if let Some((store, packed_id)) = self.slot.take()
@@ -185,7 +189,7 @@ impl UsageReporter {
         if *SAPI == Sapi::CommandLine {
             self.end_command();
         }
-        self.record.take();
+        self.drop_record();
     }
 
     #[cold]

@@ -7,6 +7,7 @@
 
 use std::io;
 use std::path::Path;
+use std::time::Duration;
 
 use cfgstore_config_cache::Error as CacheError;
 use cfgstore_link_values::wording::{OWN_CACHE_ADVICE, edit_advice};
@@ -85,6 +86,17 @@ pub fn edit_overridden(link: &Link, file: &Path, names: &[&str]) -> String {
     log_line(&cause, &edit_advice(environment, &file.to_string_lossy()))
 }
 
+/// A web request has written a dotenv file, which had earlier edits of these variables.
+pub fn overruled_lines_removed(link: &Link, file: &Path, names: &[String]) -> String {
+    let cause = format!(
+        "these lines of {} are removed, because {} has overruled them: {}",
+        file.display(),
+        link.environment(),
+        names.join(", ")
+    );
+    log_line(&cause, "if you have just chosen such a value, save it again")
+}
+
 /// A web request has written a dotenv file in a way that cannot apply, so its write fails.
 pub fn edit_refused(link: &Link, file: &Path, refusal: &Refusal) -> String {
     let environment = link.environment();
@@ -119,6 +131,13 @@ pub fn edit_refused(link: &Link, file: &Path, refusal: &Refusal) -> String {
                 error.message
             ),
             "",
+        ),
+        Refusal::Overruled(names) => (
+            format!(
+                "it only repeats lines that {environment} has overruled since, and that are now removed: {}",
+                names.join(", ")
+            ),
+            "save again",
         ),
         Refusal::NotRecorded(error) => (
             format!("the edit cannot be recorded in that file: {error}"),
@@ -184,6 +203,17 @@ pub fn variables_changed(link: &Link, reaction: Reaction) -> String {
         &format!("the variables of {name} have changed; process {id} {outcome}"),
         "",
     )
+}
+
+/// A worker has failed soon after its restart for a change.
+pub fn worker_tries_again(link: &Link, pause: Duration) -> String {
+    let cause = format!(
+        "process {} has failed with the new variables of {}, and tries again in {}s, or when they change",
+        std::process::id(),
+        link.environment(),
+        pause.as_secs()
+    );
+    log_line(&cause, "")
 }
 
 /// A container's worker cannot stop between two jobs.

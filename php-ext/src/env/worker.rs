@@ -33,7 +33,7 @@ use ext_php_rs::zend::ExecuteData;
 use super::declared::VariableSet;
 use super::facts::STARTUP_ENV;
 use super::hooks::OriginalFn;
-use super::restart::{self, Loop, MESSENGER_CLASS, Restart};
+use super::restart::{self, Loop, MESSENGER_CLASS, Restart, Trial};
 use super::succession::{self, MIN_HEALTHY_UPTIME_MS, WorkerLifecycle};
 use super::sys::{self, Handler};
 use super::{left_out, wording};
@@ -171,8 +171,12 @@ impl WorkerMonitor {
             is_retry: command.subcommand().starts_with("messenger:f"),
             has_last_listener: false,
         })));
-        self.lifecycle
-            .replace(WorkerLifecycle::report_start(&linked_path.link, command, role));
+        self.lifecycle.replace(WorkerLifecycle::report_start(
+            &linked_path.link,
+            command,
+            role,
+            self.restart.retry(),
+        ));
 
         static INSTALL_HOOKS: Once = Once::new();
         INSTALL_HOOKS.call_once(|| {
@@ -197,6 +201,38 @@ impl WorkerMonitor {
         Ok(())
     }
 
+    /// Runs after the script, before PHP frees its resources.
+    #[inline]
+    pub fn end_script(&self) {
+        self.restart.end_script();
+    }
+
+    /// Runs after all PHP code. If a restarted worker has failed on its new values, this waits for its next attempt.
+    #[inline]
+    pub fn retry_if_failed(&self) {
+        if let Some(trial) = self.restart.take_failed_trial() {
+            self.retry(trial);
+        }
+    }
+
+    #[cold]
+    fn retry(&self, trial: Trial) {
+        let Some(mut watch) = self.watch.take().filter(|watch| watch.can_restart()) else {
+            return;
+        };
+        // A worker that is meant to end soon has none.
+        let Some(lifecycle) = self.lifecycle.take() else {
+            return;
+        };
+
+        let pause = trial.begin_pause();
+        let seat = lifecycle.report_failed_trial();
+        // With its record, the status would take the process for a running worker.
+        globals().env.usage.drop_record();
+        left_out::print_to_stderr(&wording::worker_tries_again(&watch.linked_path.link, pause));
+        trial.try_again(pause, seat, || watch.poll_for_change());
+    }
+
     /// Reports how the worker has ended. This must precede the end of the process's record.
     #[cold]
     pub fn end_command(&self) {
@@ -210,8 +246,8 @@ impl WorkerMonitor {
     fn on_hooked_call(&self, caller: &Caller<'_>) -> Result {
         let worker_loop = Loop::of(caller.class);
         let is_in_loop = worker_loop.is_some();
-        if is_in_loop {
-            self.restart.on_loop();
+        if let Some(worker_loop) = worker_loop {
+            self.restart.on_loop(worker_loop, caller.is_quitting);
         }
         self.report_activity(caller, is_in_loop);
 
@@ -296,11 +332,15 @@ impl ChangeWatch {
         // A command that runs a worker among other things, as `schedule:run` may, would do those things twice.
         let is_only_a_worker =
             self.manual_role.is_queue_worker() || (restart::is_in_outermost_command() && !self.is_retry);
-        if is_only_a_worker && self.script.is_file() && Restart::is_possible() {
+        if is_only_a_worker && self.can_restart() {
             Ok(Reaction::Restart)
         } else {
             Ok(Reaction::Continue)
         }
+    }
+
+    fn can_restart(&self) -> bool {
+        !self.linked_path.link.has_option(NO_RESTART) && self.script.is_file() && Restart::is_possible()
     }
 
     /// Returns whether the loop would end without a further job if it were stopped now. Only then is its progress

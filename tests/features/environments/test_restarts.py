@@ -3,13 +3,14 @@
 import os
 import re
 import signal
+import time
 
 import harness
 import pytest
 from features.environments import extensions
 from features.environments.frameworks import FETCH, LARAVEL, SYMFONY
 from features.environments.queues import Queue, change_twenty_times, check_stream, install_all
-from features.environments.status import start, until_current
+from features.environments.status import hosts, start, until_current, until_found
 from features.environments.test_links import ENV, Site
 from harness import PATIENCE_SECS, eventually
 
@@ -93,6 +94,24 @@ def test_a_command_that_cannot_be_repeated_keeps_running(site):
     assert [worker.poll() for worker in workers] == [None, None]
 
 
+def test_a_worker_that_fails_after_a_change_tries_again_until_it_is_stopped(site):
+    site.write("artisan", WORKER.replace("pass('booting');", "getenv('HOST') === 'typo' && throw new \\Exception;"))
+    stopped, worker = workers = [start(site, f"php artisan queue:work --queue={name}") for name in "ab"]
+    short = start(site, "php artisan queue:work --stop-when-empty")
+    site.set("HOST=typo")
+    for each in workers:
+        until_logged(each, "tries again in 4s")
+    assert short.wait(PATIENCE_SECS) == 255 and "no successor works" in until_found(site.host, "worker_left")
+    stopped.terminate()
+    stopped.wait(PATIENCE_SECS)
+
+    site.set("HOST=db2")
+    until_logged(worker, "ready db2")
+    eventually(lambda: "more)" not in until_found(site.host, "worker_left"))
+    worker.terminate()
+    assert worker.wait(PATIENCE_SECS) == 0 and "ready db2" not in stopped.log()
+
+
 def link(site, queues):
     site.links.write_text("".join(f"{queue.dir} = {ENV}\n" for queue in queues))
 
@@ -136,6 +155,41 @@ def test_a_request_to_stop_during_the_restart_is_obeyed(site, framework):
     (console.parent / "go").touch()
     assert worker.wait(PATIENCE_SECS) == 0
     check_stream(queue.log.read_text())
+
+
+def fail_after_change(site, framework, options=""):
+    """Starts a real worker, and gives it a database at whose port nothing listens."""
+    queue, worker = stream(site, framework, options)
+    working = f"DATABASE_URL=pdo-sqlite:///{queue.dir}/queue.sqlite", "DB_CONNECTION=sqlite"
+    address = f"127.0.0.1:{harness.free_port()}"
+    site.set(f"DATABASE_URL=pdo-mysql://{address}/shop", "DB_CONNECTION=mysql", f"DB_HOST={address}")
+    until_logged(worker, "tries again")
+    return queue, worker, working
+
+
+@pytest.mark.fetches(*FETCH)
+@FRAMEWORKS
+def test_a_worker_outlasts_a_wrong_database(site, framework):
+    queue, worker, working = fail_after_change(site, framework)
+
+    until_found(site.host, "worker_left")
+    while "tries again in 4s" not in worker.log():
+        assert worker.poll() is None and [host["state"] for host in hosts(site.host).values()] == ["outdated"]
+        time.sleep(0.3)
+    site.set(*working, "MAIL_FROM_NAME=v1")
+    eventually(lambda: "v1" in queue.log.read_text())
+    until_current(site.host)
+    worker.terminate()
+    assert worker.wait(PATIENCE_SECS) == 0 and check_stream(queue.log.read_text()) == ["v0", "v1"]
+
+
+@pytest.mark.long
+@pytest.mark.fetches(*FETCH)
+@FRAMEWORKS
+def test_a_failing_worker_ends_at_its_time_limit(site, framework):
+    _, worker, _ = fail_after_change(site, framework, "--max-time=30" if framework is LARAVEL else "--time-limit=30")
+    worker.wait(PATIENCE_SECS)
+    assert "tries again in 60s" not in worker.log()
 
 
 @pytest.mark.long

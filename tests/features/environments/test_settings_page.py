@@ -24,6 +24,8 @@ foreach (array_replace(array_combine($lines[1], $lines[2]), $form) as $name => $
     $text .= "$name=$value\\n";
 }
 echo @(%s) ? 'saved ' . getenv('HOST') : error_get_last()['message'];"""
+APPENDING_PAGE = """<?php
+echo file_put_contents(__DIR__ . '/../.env', "$_SERVER[QUERY_STRING]\\n", FILE_APPEND) ? 'saved' : 'failed';"""
 
 
 class SettingsSite(Site):
@@ -97,9 +99,23 @@ def test_an_edit_outlasts_a_reboot_and_ends_when_the_store_is_written(site):
     site.set("HOST=db1")
     assert site.show() == "db1"
 
-    # The page cannot change the outdated line into itself.
+    # The page cannot change the outdated line into itself, so that line goes.
+    assert "save again" in site.save(HOST="db3")
+    until_current(site.host)
+    assert site.save(HOST="db3") == "saved db3"
+
+
+def test_an_overruled_edit_is_removed_with_the_next_write(site):
+    # This page keeps the comments.
+    site.settings = site.write("public/append.php", APPENDING_PAGE)
+    for host in "db2", "db3":
+        site.save(HOST=host)
+        assert site.show() == host and site.file.read_text().count("outranks") == 1
+        site.set(f"HOST=not-{host}")
+    assert site.save(OTHER=2) == "saved"
+    assert site.file.read_text() == "APP_ENV=prod\nUNSTORED=1\nOTHER=2\n"
     site.save(HOST="db3")
-    until_found(site.host, "edited")
+    assert site.show() == "db3"
 
 
 def test_a_protected_variable_is_refused_and_a_deleted_line_ends_its_edit(site):

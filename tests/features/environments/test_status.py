@@ -127,7 +127,8 @@ def test_a_process_from_before_the_link_is_unknown_until_it_ends(site):
     assert "horizon:terminate" in until_found(site.host, "unrecorded")
     (reported,) = site.host.call("hosts/environment", {"environment": ENV})["hosts"]
     assert reported["state"] == "unknown" and f"(process {master.pid})" in reported["findings"][0]["message"]
-    assert f"(process {master.pid}) began before" in site.host.try_ctl("doctor").stdout
+    said = site.host.try_ctl("doctor").stdout
+    assert f"(process {master.pid}) began before" in said and "restart it with whatever started it" in said
     kill_group(master)
     until_current(site.host)
 

@@ -33,7 +33,8 @@ def serve(world, env):
 def test_all_processes_get_the_stored_value_unless_somebody_asks_for_another(world, member):
     own = {"DB_PASSWORD": "swordfish", "DB_DATABASE": "scratch", "CFGSTORE_OWN_VARIABLES": "DB_DATABASE"}
     env = member.settings | SERVICE | own
-    assert job(world, "sh", "-c", "echo $REDIS_PORT $URL", env=env) == "6379 db/scratch\n"
+    warning, printed = job(world, "sh", "-c", "echo $REDIS_PORT $URL", env=env).splitlines()
+    assert "sets DB_PASSWORD itself" in warning and printed == "6379 db/scratch"
 
     web, command, request = serve(world, env)
     assert request() == "swordfish 6379 db/scratch"

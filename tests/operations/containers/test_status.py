@@ -69,19 +69,28 @@ def test_a_worker_that_ends_after_each_job_is_not_missed(world, member, status):
 def test_a_container_that_has_ended_with_its_worker_is_outdated_until_it_is_forgotten(world, member):
     crashing = member.settings | {"STATUS": "7"}
     ended = start(world, *WORKER.split(), env=crashing, name="ended").until("working with Shop")
-    failed = start(world, *WORKER.split(), env=member.settings, name="failed").until("working with Shop")
+    patient = start(world, *WORKER.split(), env=member.settings, name="patient").until("working with Shop")
     member.ctl("env", "set", "shop/prod", "TITLE=Bad")
+    patient.until("tries again")
+    failed = start(world, *WORKER.split(), env=member.settings, name="failed")
     assert (ended.wait(), failed.wait()) == (7, 1)
     left = "outdated", ["worker_left"], []
-    until(member, ended=left, failed=("unknown", ["failed_worker"], []))
+    trying = "outdated", ["starting", "worker_left"], []
+    until(member, ended=left, failed=("unknown", ["failed_worker"], []), patient=trying)
 
     member.ctl("env", "set", "shop/prod", "TITLE=Good")
-    until(member, ended=left, failed=left)
+    until(member, ended=left, failed=left, patient=("current", [], []))
+    patient.until("working with Good").stop()
     start(world, "sleep", "3600", env=member.settings, name="ended")
     until(member, ended=("current", [], []), failed=left)
     said = member.try_ctl(*STATUS).stdout
     member.ctl(*re.search(r"restart delay.*`cfgctl (env forget .*)`", said)[1].split())
     member.ctl(*STATUS, "--wait")
+
+
+def test_a_worker_that_is_refused_for_a_leftover_variable_is_not_blamed_on_the_store(world, member):
+    assert start(world, *WORKER.split(), env=member.settings | {"TITLE": "Old"}, name="refused").wait() == 255
+    until(member, refused=("outdated", ["worker_left"], []))
 
 
 def test_a_variable_in_the_configuration_of_php_is_outdated_until_a_restart(world, member):

@@ -26,6 +26,7 @@ use super::running::RunningCommand;
 use crate::access::{self, resolve_path};
 use crate::host_server::with_host_copy;
 use crate::php::LoadedExtension;
+use crate::wording::restart_worker_advice;
 
 /// A PHP process of this age has loaded its extensions.
 const PHP_STARTUP_TIME: Duration = Duration::from_secs(1);
@@ -129,10 +130,18 @@ fn unmatchable_values_id(name: &Name) -> ValuesId {
 }
 
 fn describe_all(name: &Name, laggards: &[Laggard]) -> Vec<UsageFinding> {
-    laggards
-        .iter()
-        .map(|laggard| describe_laggard(name, laggard))
-        .collect()
+    let describe = |laggard: &Laggard| {
+        let mut finding = describe_laggard(name, laggard);
+        let role = Role::from_number(laggard.role);
+        if matches!(laggard.cause(), Cause::Unrecorded | Cause::OldValues)
+            && role.is_queue_worker()
+            && !role.picks_up_changes()
+        {
+            finding.next_step = restart_worker_advice(role);
+        }
+        finding
+    };
+    laggards.iter().map(describe).collect()
 }
 
 fn time_since_modified(path: &Path) -> Option<Duration> {

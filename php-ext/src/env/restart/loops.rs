@@ -98,11 +98,15 @@ impl Loop {
     }
 }
 
-fn has_done_max_jobs() -> bool {
-    let options = Variable::of(QUEUE_WORKER_CLASS, c"options");
-    let limit = options.and_then(|options| options.property(c"maxJobs")?.number());
+/// Returns a limit among the options of Laravel's loop, unless that is off.
+pub fn laravel_limit(name: &CStr) -> Option<f64> {
+    let options = Variable::of(QUEUE_WORKER_CLASS, c"options")?;
+    options.property(name)?.number().filter(|limit| *limit > 0.0)
+}
+
+pub fn has_done_max_jobs() -> bool {
     let done = number_in(QUEUE_WORKER_CLASS, c"jobsProcessed").unwrap_or_default();
-    limit.is_some_and(|limit| limit > 0.0 && done >= limit)
+    laravel_limit(c"maxJobs").is_some_and(|limit| done >= limit)
 }
 
 /// Adds a listener to Messenger that runs after all others, when each has had its chance to stop the worker. Returns

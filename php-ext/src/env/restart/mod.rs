@@ -3,13 +3,14 @@
 //! The worker's loop is stopped in good order, and PHP shuts down as usual. But instead of exiting, the process
 //! executes its original command again. This *successor* has the same id, parent and output, and gets a [`Handover`].
 //!
-//! A worker that has any other reason to end does end.
+//! A successor that fails its [`Trial`] tries again. A worker that has any other reason to end does end.
 
 mod loops;
 mod origin;
 mod progress;
 mod signals;
 pub mod sys;
+mod trial;
 
 use std::cell::{Cell, RefCell};
 use std::ffi::c_int;
@@ -25,6 +26,7 @@ use crate::failure::{Result, ignore_panic};
 pub use loops::{Loop, MESSENGER_CLASS, add_last_listener, is_in_outermost_command};
 use origin::{Origin, StandardStreams};
 use progress::Progress;
+pub use trial::{Retry, Trial};
 
 /// The variable that holds the [`Handover`] as JSON. The application never sees it.
 const HANDOVER_VARIABLE: &str = "CFGSTORE_WORKER_HANDOVER";
@@ -40,6 +42,7 @@ struct Handover {
     process: u32,
     blocked_signals: Vec<c_int>,
     progress: Progress,
+    retry: Option<Retry>,
 }
 
 /// A worker whose loop was stopped for a restart.
@@ -58,6 +61,7 @@ pub struct Restart {
     /// Whether signals are recorded until the loop begins.
     awaits_loop: Cell<bool>,
     departure: Cell<Option<Departure>>,
+    trial: RefCell<Option<Trial>>,
 }
 
 impl Restart {
@@ -78,6 +82,7 @@ impl Restart {
             Some(handover) if handover.process == std::process::id() => {
                 signals::resume_after_exec(&handover.blocked_signals);
                 self.is_successor.set(true);
+                self.trial.replace(Some(Trial::begin(&handover)));
                 handover.progress
             }
             _ => Progress::of_new_process(),
@@ -95,9 +100,11 @@ impl Restart {
     }
 
     /// Runs at each sign of life from the loop.
-    pub fn on_loop(&self) {
+    pub fn on_loop(&self, worker_loop: Loop, is_quitting: bool) {
         if let Some(progress) = self.progress.borrow_mut().as_mut() {
             progress.restore();
+            let mut trial = self.trial.borrow_mut();
+            trial.take_if(|trial| !trial.on_loop(worker_loop, is_quitting, progress));
         }
         if self.awaits_loop.take() {
             signals::stop_recording();
@@ -127,6 +134,7 @@ impl Restart {
             return dispatched.map(|()| false);
         }
 
+        self.trial.take();
         signals::pass_stops_on();
         let progress = self.progress.borrow().as_ref().map(Progress::for_successor);
         self.departure.set(Some(Departure {
@@ -135,6 +143,25 @@ impl Restart {
             streams: StandardStreams::save(),
         }));
         Ok(true)
+    }
+
+    /// Returns what the previous attempt has left, if this one follows a failure.
+    pub fn retry(&self) -> Option<Retry> {
+        self.trial.borrow().as_ref()?.retry
+    }
+
+    /// Runs after the script, before PHP may close the standard streams.
+    pub fn end_script(&self) {
+        if let Some(trial) = self.trial.borrow_mut().as_mut() {
+            trial.save_streams();
+        }
+    }
+
+    /// Runs after all PHP code, and returns the trial if this is a successor that has failed it.
+    pub fn take_failed_trial(&self) -> Option<Trial> {
+        self.trial
+            .take()
+            .filter(|trial| trial.has_failed(cfg_exit_status()))
     }
 
     /// Runs after all PHP code, and schedules a prepared restart. Returns whether a stop has cancelled it.
@@ -152,18 +179,24 @@ impl Restart {
             process: departure.process,
             blocked_signals: signals::recorded(),
             progress: departure.progress,
+            retry: None,
         };
-        if !was_stopped
-            && cfg_exit_status() == 0
-            && let Ok(text) = serde_json::to_string(&handover)
-            && let Ok(mut due) = DUE_RESTART.lock()
-        {
-            *due = Some((text, departure.streams));
-            // Other extensions must first shut down, as to send their traces and close their connections.
-            // SAFETY: this library is never unloaded.
-            unsafe { libc::atexit(execute_again) };
+        if !was_stopped && cfg_exit_status() == 0 {
+            schedule(&handover, departure.streams);
         }
         was_stopped
+    }
+}
+
+/// Makes the process execute its command again instead of exiting.
+fn schedule(handover: &Handover, streams: StandardStreams) {
+    if let Ok(text) = serde_json::to_string(handover)
+        && let Ok(mut due) = DUE_RESTART.lock()
+    {
+        *due = Some((text, streams));
+        // Other extensions must first shut down, as to send their traces and close their connections.
+        // SAFETY: this library is never unloaded.
+        unsafe { libc::atexit(execute_again) };
     }
 }
 

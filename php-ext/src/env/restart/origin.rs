@@ -134,7 +134,7 @@ impl StandardStreams {
         StandardStreams((0..=2).filter_map(copy).collect())
     }
 
-    fn restore(&self) {
+    pub fn restore(&self) {
         for (descriptor, copy) in &self.0 {
             // SAFETY: the call takes no pointer, and no PHP code runs any more.
             unsafe { libc::dup2(copy.as_raw_fd(), *descriptor) };

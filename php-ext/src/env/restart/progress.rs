@@ -8,8 +8,9 @@ use std::time::UNIX_EPOCH;
 use cfgstore_links::frameworks::laravel::QUEUE_WORKER_CLASS;
 use serde::{Deserialize, Serialize};
 
-use super::loops::MESSENGER_CLASS;
+use super::loops::{MESSENGER_CLASS, laravel_limit};
 use super::sys::{Variable, number_in};
+use crate::read::now_ms;
 
 /// The variable in which Laravel's loop keeps the time of the last `queue:restart` before its start. The loop ends when
 /// the cache has another time.
@@ -53,7 +54,7 @@ const CARRIED: [(&[u8], &CStr, Kind); 8] = [
 ];
 
 /// What a successor has yet to take over.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Progress {
     /// The unix time at which the process first started.
     started_secs: u64,
@@ -61,6 +62,8 @@ pub struct Progress {
     values: BTreeMap<String, f64>,
     /// The value of [`RESTART_MARK`], which is 0 if `queue:restart` has never run.
     restart_mark: Option<f64>,
+    /// The unix time at which `--max-time` or `--time-limit` ends the worker.
+    end_secs: Option<f64>,
 }
 
 impl Progress {
@@ -69,6 +72,7 @@ impl Progress {
             started_secs: UNIX_EPOCH.elapsed().unwrap_or_default().as_secs(),
             values: BTreeMap::new(),
             restart_mark: None,
+            end_secs: None,
         }
     }
 
@@ -77,11 +81,24 @@ impl Progress {
         let value_of =
             |(class, name, _): (&[u8], &CStr, Kind)| Some((key(class, name), number_in(class, name)?));
         let mark = Variable::of(QUEUE_WORKER_CLASS, RESTART_MARK);
+        let mut values = BTreeMap::from_iter(CARRIED.into_iter().filter_map(value_of));
+        // The loop has not taken these over yet.
+        values.extend(self.values.clone());
         Progress {
             started_secs: self.started_secs,
-            values: CARRIED.into_iter().filter_map(value_of).collect(),
+            values,
             restart_mark: mark.map(|mark| mark.number().unwrap_or_default()),
+            end_secs: self.end_secs.or_else(read_end_secs),
         }
+    }
+
+    /// Returns whether the loop has been found to be older than the last `queue:restart`.
+    pub fn is_told_to_end(&self) -> bool {
+        self.restart_mark == Some(OUTDATED_MARK)
+    }
+
+    pub fn is_past_time_limit(&self) -> bool {
+        self.end_secs.is_some_and(|end_secs| unix_secs() >= end_secs)
     }
 
     /// Writes the values into the running loop, each one as soon as the framework has created its variable.
@@ -121,6 +138,21 @@ impl Progress {
             variable.set(OUTDATED_MARK);
         }
     }
+}
+
+/// Reads the time limit of the running loop. Messenger keeps it as a unix time, and Laravel uses the monotonic clock.
+fn read_end_secs() -> Option<f64> {
+    if let Some(limit) = laravel_limit(c"maxTime") {
+        let elapsed = now_ms() as f64 / 1e3 - number_in(QUEUE_WORKER_CLASS, c"startTime")?;
+        return Some(unix_secs() + limit - elapsed);
+    }
+    let ends = CARRIED.into_iter().filter(|(_, name, _)| *name == c"endTime");
+    ends.filter_map(|(class, name, _)| number_in(class, name))
+        .find(|end| *end > 0.0)
+}
+
+fn unix_secs() -> f64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64()
 }
 
 fn key(class: &[u8], name: &CStr) -> String {

@@ -5,6 +5,8 @@
 //! | The worker ends. | is passed on, and cancels the restart | is recorded |
 //! | PHP shuts down, and starts again. | is blocked | is blocked |
 //! | The application boots. | ends the process, which has no job yet | is blocked until it has a handler |
+//! | The successor runs. | is passed on, and rules out another attempt | is passed on |
+//! | It has failed, and pauses. | ends the process | is blocked |
 //!
 //! Blocking would not do for the first phase: `pcntl_signal()` unblocks its signal, and children inherit the mask. Only
 //! signals that the application handles are kept. The others have their usual effect throughout.
@@ -42,6 +44,10 @@ static REPLACED_HANDLERS: [AtomicUsize; 32] = [const { AtomicUsize::new(libc::SI
 /// Whether the application also gets the recorded stops.
 static PASSES_STOPS_ON: AtomicBool = AtomicBool::new(false);
 
+/// Whether the application's handlers of stops are always wrapped, so that [`has_seen_stop`] knows of each.
+static WATCHES_STOPS: AtomicBool = AtomicBool::new(false);
+static HAS_SEEN_STOP: AtomicBool = AtomicBool::new(false);
+
 static PCNTL_SIGNAL: OriginalFn<Handler> = OriginalFn::new();
 static PCNTL_SHUTDOWN: OriginalFn<RequestShutdown> = OriginalFn::new();
 
@@ -76,11 +82,50 @@ pub fn pass_stops_on() {
 
 /// Gives the application its handlers back, and the signals that have arrived meanwhile.
 pub fn stop_recording() {
-    for (signal, action) in mem::take(&mut *replaced()) {
-        replace_action(signal, Some(&action));
-    }
+    replaced().retain(|(signal, action)| {
+        if !is_watched(*signal) {
+            replace_action(*signal, Some(action));
+        }
+        is_watched(*signal)
+    });
     RECORDING_PROCESS.store(0, Ordering::SeqCst);
     raise_received();
+}
+
+/// Notices each stop from now on. Laravel's loop ends in the same way for a stop as for a lost connection.
+pub fn watch_stops() {
+    WATCHES_STOPS.store(true, Ordering::SeqCst);
+}
+
+fn is_watched(signal: c_int) -> bool {
+    WATCHES_STOPS.load(Ordering::SeqCst) && STOP_SIGNALS.contains(&signal)
+}
+
+pub fn has_seen_stop() -> bool {
+    HAS_SEEN_STOP.load(Ordering::SeqCst)
+}
+
+/// Adds the stops that end a process even if it has no handler for them.
+pub fn with_stops(handled: &[c_int]) -> Vec<c_int> {
+    let is_stop = |signal: &c_int| STOP_SIGNALS.contains(signal) && !super::was_ignored_at_start(*signal);
+    Vec::from_iter(
+        ALL_SIGNALS
+            .into_iter()
+            .filter(|signal| handled.contains(signal) || is_stop(signal)),
+    )
+}
+
+pub fn block(signals: &[c_int]) {
+    for signal in signals {
+        set_blocked(*signal, libc::SIG_BLOCK);
+    }
+}
+
+/// Lets the stops among these signals end the process, and keeps the others for its next attempt.
+pub fn begin_pause(signals: &[c_int]) {
+    block(signals);
+    block_for_exec();
+    resume_after_exec(signals);
 }
 
 /// Turns the recorded signals into blocked ones, which outlast an exec. Returns whether a stop is among them.
@@ -126,6 +171,9 @@ extern "C" fn exit_at_once(_signal: c_int, _info: *mut libc::siginfo_t, _context
 }
 
 extern "C" fn note_signal(signal: c_int, info: *mut libc::siginfo_t, context: *mut c_void) {
+    if STOP_SIGNALS.contains(&signal) {
+        HAS_SEEN_STOP.store(true, Ordering::SeqCst);
+    }
     if is_recording() {
         RECEIVED.fetch_or(1 << signal, Ordering::SeqCst);
         if !PASSES_STOPS_ON.load(Ordering::SeqCst) || !STOP_SIGNALS.contains(&signal) {
@@ -224,7 +272,9 @@ unsafe extern "C" fn pcntl_signal(frame: *mut ExecuteData, result: *mut Zval) {
         return;
     }
 
-    if is_recording() {
+    // A handler in place of an ignored signal would interrupt a job's sleep, and its children would not inherit it.
+    let has_handler = || replace_action(signal, None).sa_sigaction != libc::SIG_IGN;
+    if is_recording() || (is_watched(signal) && has_handler()) {
         record(signal);
     }
     // Some builds of PHP unblock the signal themselves.

@@ -77,6 +77,12 @@ impl Application<'_> {
         };
         let variables = if let Some(variables) = command_variables {
             self.report_shadowed(values.shadowed);
+            if let Some(environment) = &self.reader.name
+                && !values.leftovers.is_empty()
+            {
+                let names = cfgstore_common::join_abbreviated(values.leftovers);
+                Notice::LeftoverInContainer { environment, names }.log();
+            }
             variables
         } else {
             // The container has opted out of the stored variables, for example by its own APP_ENV. Web requests and
@@ -119,6 +125,7 @@ impl Application<'_> {
                 status,
                 lifetime: started_at.elapsed(),
                 stored: values.stored_fingerprint,
+                has_conflicts: !self.shadowed.is_empty(),
             };
             let is_connected = true;
             let read_stored = || Some(self.reader.read(is_connected).ok()?.stored_fingerprint);

@@ -34,6 +34,8 @@ pub struct CommandValues {
     pub container: ContainerVariables,
     /// Its conflicts with the stored values, with the secrets first.
     pub shadowed: Vec<String>,
+    /// Those of its variables that equal the stored ones, and so become conflicts at its first start after a change.
+    pub leftovers: Vec<String>,
 }
 
 impl CommandValues {
@@ -52,6 +54,12 @@ impl CommandValues {
         let mut shadowed = container.conflicts_of(&entrypoint, &stored.values);
         shadowed.sort_by_key(|name| !stored.secrets.contains(name));
 
+        let is_leftover = |name: &&String| {
+            !container.exempt.contains_key(*name)
+                && entrypoint.shell_override(name).as_ref() == stored.values.get(*name)
+        };
+        let leftovers = Vec::from_iter(stored.values.keys().filter(is_leftover).cloned());
+
         // A PHP command with a conflict is refused. Any other program keeps the container's value, also in references
         // such as `${DB_DATABASE}`, because it may be meant to stay away from the stored database.
         let effective = variables.resolve(|name, _| {
@@ -68,6 +76,7 @@ impl CommandValues {
             stored_fingerprint: stored.fingerprint,
             container,
             shadowed,
+            leftovers,
         })
     }
 
@@ -79,6 +88,7 @@ impl CommandValues {
             container: ContainerVariables::default(),
             stored_fingerprint: Fingerprint::NONE,
             shadowed: Vec::new(),
+            leftovers: Vec::new(),
         }
     }
 }

@@ -19,6 +19,8 @@ use crate::{stderr, time};
 pub enum Notice<'a> {
     /// The container's own values differ from the stored ones.
     ShadowedByContainer { environment: &'a Name, names: String },
+    /// The container's own values equal the stored ones.
+    LeftoverInContainer { environment: &'a Name, names: String },
     /// PHP's configuration names variables that have changed since the container's start.
     OldPhpSettings { environment: &'a Name, names: &'a str },
     /// The cluster answers, but was restored without its recovery key.
@@ -59,6 +61,12 @@ impl fmt::Display for Notice<'_> {
                 "warning: the container's own {names} differs from {environment}, so PHP's commands \
                  are refused, and requests get the stored value; {}",
                 conflict_advice(names)
+            ),
+            Notice::LeftoverInContainer { environment, names } => write!(
+                f,
+                "warning: the container sets {names} itself, so its commands will be refused at its \
+                 first start after a change in {environment}; remove each from the container's \
+                 env_file, envFrom or image"
             ),
             Notice::OldPhpSettings { environment, names } => write!(
                 f,

@@ -23,6 +23,8 @@ pub struct CommandExit {
     pub lifetime: Duration,
     /// A hash of the stored values with which the command started.
     pub stored: Fingerprint,
+    /// Whether the container's own variables differ from those, so that PHP refuses its commands.
+    pub has_conflicts: bool,
 }
 
 /// The reports about a container's queue worker.
@@ -81,7 +83,7 @@ impl WorkerReports {
         // A worker that has restarted for a change is younger than the command, and has newer values.
         if let Some(worker) = &worker
             && worker.stage == Stage::Failed
-            && worker.predecessor == Some(Stage::Left)
+            && matches!(worker.predecessor, Some(Stage::Left | Stage::Failed))
         {
             let stored = read_stored().unwrap_or(exit.stored);
             return self.announce_end(stored, |values| ContainerFact::WorkerFailed { values });
@@ -93,7 +95,12 @@ impl WorkerReports {
         let is_worker = self.names_worker || stage.is_some();
         let has_ended_early = exit.lifetime < EARLY_EXIT_WINDOW;
         if is_worker && has_ended_early && (!exit.status.success() || has_given_up) {
-            self.announce_end(exit.stored, |values| ContainerFact::WorkerFailed { values });
+            if exit.has_conflicts && stage.is_none() {
+                // The worker has never got the stored values, so the status must not ask to correct them.
+                self.announce_end(exit.stored, |values| ContainerFact::WorkerLeft { values });
+            } else {
+                self.announce_end(exit.stored, |values| ContainerFact::WorkerFailed { values });
+            }
         }
     }
 
