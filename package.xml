@@ -2429,6 +2429,7 @@
    <file name="php-ext/src/env/restart/progress.rs" role="src"/>
    <file name="php-ext/src/env/restart/signals.rs" role="src"/>
    <file name="php-ext/src/env/restart/sys.rs" role="src"/>
+   <file name="php-ext/src/env/restart/trial.rs" role="src"/>
    <file name="php-ext/src/env/run.rs" role="src"/>
    <file name="php-ext/src/env/succession.rs" role="src"/>
    <file name="php-ext/src/env/supervision.rs" role="src"/>
