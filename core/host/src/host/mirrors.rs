@@ -204,6 +204,17 @@ impl RuleMirror {
         }
     }
 
+    /// Leaves the user of an access rule only the variables of its sites, because the rule may have changed.
+    fn withdraw_roles_of_access_rule(&mut self) {
+        if self.rule.roles.is_empty() {
+            return;
+        }
+        let roles = self.rule.site_roles();
+        let sites = roles.iter().filter_map(|role| SiteRole::parse(role));
+        let names = Vec::from_iter(sites.filter_map(|site| site.environment.parse::<Name>().ok()));
+        self.writer.limit_to(&with_folders(&KeyRanges::default(), &names));
+    }
+
     /// Says why the mirror does not reflect the sites of its user yet.
     fn site_delay(&self) -> Option<String> {
         // The members may withhold the role of a web server's user for good, and its sites work without it.
@@ -376,6 +387,14 @@ impl Mirrors {
         for mirror in &mut self.rules {
             // On a host that has just joined, a web server's user keeps what it has, as the readers of the main mirror do.
             if rights.is_assumed && WebRole::find(&mirror.rule.site_roles()).is_some() {
+                continue;
+            }
+            // So does a site's user, or its requests would fail until a member answers.
+            if rights.is_assumed
+                && SiteRole::is_among(&mirror.rule.site_roles())
+                && mirror.writer.current().is_some()
+            {
+                mirror.withdraw_roles_of_access_rule();
                 continue;
             }
             let refusal = rights.refusal_of(&mirror.rule);
