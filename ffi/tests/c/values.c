@@ -102,6 +102,15 @@ static int count_descriptors(void) {
     return count;
 }
 
+/* A thread that is reading may have a file open for a moment. */
+static int descriptors_fall_below(int limit) {
+    for (int attempt = 0; attempt < 6000; attempt++) {
+        if (count_descriptors() < limit) return 1;
+        poll(NULL, 0, 10);
+    }
+    return 0;
+}
+
 static void *wait_for_value(void *own_watch) {
     return cfgstore_value_watch_next(own_watch, -1, NULL, NULL) == CFGSTORE_OK ? own_watch : NULL;
 }
@@ -120,7 +129,7 @@ static void a_hundred_watches(cfgstore_t *store) {
     }
     for (int i = 0; i < 100; i++) {
         void *woken;
-        CHECK(count_descriptors() - before < 20);
+        CHECK(descriptors_fall_below(before + 20));
         put(store, names[i], "1");
         CHECK(pthread_join(threads[i], &woken) == 0 && woken == watches[i]);
     }
