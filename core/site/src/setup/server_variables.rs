@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use cfgstore_links::deployment::is_same_file;
 use cfgstore_links::document_roots;
 use cfgstore_links::dotenv::ReadText;
 
@@ -84,8 +85,7 @@ impl SetupPlan {
         names: &BTreeSet<String>,
         of_other_sites: &[FastcgiParam],
     ) -> bool {
-        let real_file = file.canonicalize().ok();
-        let is_in_file = |parameter: &FastcgiParam| parameter.file.canonicalize().ok() == real_file;
+        let is_in_file = |parameter: &FastcgiParam| is_same_file(&parameter.file, file);
         let is_known = |name: &String| {
             self.nginx_params.iter().any(|own| own.name == *name)
                 || of_other_sites
