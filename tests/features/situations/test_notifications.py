@@ -136,24 +136,23 @@ class Notifications(situations.Row):
         """Messages that were pending in the backup are sent again, with new ids. Changes that the restore undid are not
         reported. On-change commands run with `missed`.
         """
-        for bump in True, False:
-            site = self.site_with_command(members=1)
-            webhook = self.pending(site)
-            backup = site.backup()
-            site.ctl("put", "/shop/undone", "1")
-            webhook.is_up = True
-            self.expect(site, webhook, "put /shop/a", "put /shop/b", "put /shop/undone")
-            self.expect_runs(site.host, "/shop/a", "/shop/b", "/shop/undone")
-            before = len(webhook.changes())
-            site.restore(backup, bump)
-            self.expect_runs(site.host, "/shop/a", "/shop/b", "/shop/undone", "missed")
-            site.ctl("put", "/shop/c", "1")
-            self.expect_runs(site.host, "/shop/a", "/shop/b", "/shop/undone", "missed", "/shop/c")
-            eventually(lambda webhook=webhook: webhook.changes()[-1] == "put /shop/c")
-            # The position in the backup may be from before the first message.
-            repeated = [change for change in webhook.changes()[before:] if change != "put /shop/a"]
-            self.assertEqual(repeated, ["put /shop/b", "put /shop/c"])
-            self.expect(site, webhook, *webhook.changes())
+        site = self.site_with_command(members=1)
+        webhook = self.pending(site)
+        backup = site.backup()
+        site.ctl("put", "/shop/undone", "1")
+        webhook.is_up = True
+        self.expect(site, webhook, "put /shop/a", "put /shop/b", "put /shop/undone")
+        self.expect_runs(site.host, "/shop/a", "/shop/b", "/shop/undone")
+        before = len(webhook.changes())
+        site.restore(backup)
+        self.expect_runs(site.host, "/shop/a", "/shop/b", "/shop/undone", "missed")
+        site.ctl("put", "/shop/c", "1")
+        self.expect_runs(site.host, "/shop/a", "/shop/b", "/shop/undone", "missed", "/shop/c")
+        eventually(lambda: webhook.changes()[-1] == "put /shop/c")
+        # The position in the backup may be from before the first message.
+        repeated = [change for change in webhook.changes()[before:] if change != "put /shop/a"]
+        self.assertEqual(repeated, ["put /shop/b", "put /shop/c"])
+        self.expect(site, webhook, *webhook.changes())
 
     def test_cloned_host(self):
         """Each message is still sent once. On-change commands run on both hosts."""

@@ -128,10 +128,11 @@ def test_kubernetes_follows_changes_and_outlives_its_members(world, engine):
 
     member.ctl("env", "set", "shop/prod", "QUEUE_CONNECTION=misspelt")
     seen = []
-    eventually(lambda: seen.append(status(member)) or worker.exits > 1 and "its worker ended" in seen[-1], pause=0.2)
-    assert all(re.search(r"shop-worker\S* +(outdated|unknown)", it) for it in seen), seen
+    eventually(lambda: seen.append(status(member)) or worker.container.log().count("tries again") > 1, pause=0.2)
+    assert not [it for it in seen if not re.search(r"shop-worker\S* +(outdated|unknown)", it)]
     member.ctl("env", "unset", "shop/prod", "QUEUE_CONNECTION")
-    eventually(lambda: "its worker ended" not in status(member))
+    member.ctl("env", "status", "shop/prod", "--wait")
+    assert worker.exits == 0
 
     for name in cluster.members:
         cluster.pods[name].stop("SIGKILL")
