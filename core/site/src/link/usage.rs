@@ -26,7 +26,6 @@ use super::running::RunningCommand;
 use crate::access::{self, resolve_path};
 use crate::host_server::with_host_copy;
 use crate::php::LoadedExtension;
-use crate::wording::restart_worker_advice;
 
 /// A PHP process of this age has loaded its extensions.
 const PHP_STARTUP_TIME: Duration = Duration::from_secs(1);
@@ -142,6 +141,15 @@ fn describe_all(name: &Name, laggards: &[Laggard]) -> Vec<UsageFinding> {
         finding
     };
     laggards.iter().map(describe).collect()
+}
+
+/// Says how to restart a queue worker that does not do so by itself. The frameworks' own commands only end it.
+fn restart_worker_advice(role: Role) -> String {
+    format!(
+        "restart it with whatever started it, such as `supervisorctl restart NAME` or `systemctl restart NAME`. Only if \
+         that starts it again after every exit, as with autorestart=true or Restart=always, you can instead {}",
+        role.next_step()
+    )
 }
 
 fn time_since_modified(path: &Path) -> Option<Duration> {

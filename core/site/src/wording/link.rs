@@ -14,7 +14,6 @@ use cfgstore_link_values::edited_laggard;
 use cfgstore_link_values::wording::{
     IGNORED_EDIT, describe_laggard, edit_advice, outdated_finding, unknown_finding, warning_finding,
 };
-use cfgstore_links::Role;
 use cfgstore_links::resolve::ForeignSymlink;
 
 use super::php::{ENABLE, RUN_AS_ROOT_HINT};
@@ -26,15 +25,6 @@ use crate::link::{
 
 const LINK_EACH_COPY_HINT: &str =
     "link each copy by its real path, or deploy to releases/ beside a symlink named current";
-
-/// Says how to restart a queue worker that does not do so by itself. The frameworks' own commands only end it.
-pub fn restart_worker_advice(role: Role) -> String {
-    format!(
-        "restart it with whatever started it, such as `supervisorctl restart NAME` or `systemctl restart NAME`. Only if \
-         that starts it again after every exit, as with autorestart=true or Restart=always, you can instead {}",
-        role.next_step()
-    )
-}
 
 impl Display for LinkFinding {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {

@@ -15,7 +15,7 @@ mod web_users;
 
 pub use application::name_of_framework;
 pub use clean::describe_clean_checks;
-pub use link::{describe_uncovered_target, restart_worker_advice};
+pub use link::describe_uncovered_target;
 pub use php::{
     ENABLE, QUERY_FAILED_HINT, RUN_AS_ROOT_HINT, describe_missing_extension, describe_unrelated_php,
 };
