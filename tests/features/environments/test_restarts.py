@@ -173,7 +173,10 @@ def test_a_worker_outlasts_a_wrong_database(site, framework):
     queue, worker, working = fail_after_change(site, framework)
 
     until_found(site.host, "worker_left")
+    # `eventually` would hide a failed assertion, and this one must hold at every look.
+    deadline = time.monotonic() + PATIENCE_SECS
     while "tries again in 4s" not in worker.log():
+        assert time.monotonic() < deadline, worker.log()
         assert worker.poll() is None and [host["state"] for host in hosts(site.host).values()] == ["outdated"]
         time.sleep(0.3)
     site.set(*working, "MAIL_FROM_NAME=v1")
