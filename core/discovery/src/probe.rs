@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_client::services::{Check, Health};
-use cfgstore_http::{SystemRoots, Tls};
+use cfgstore_http::{HEAD_START, SystemRoots, Tls, try_each};
 use cfgstore_tls::{ClientSettings, Connector};
 use futures_util::future::BoxFuture;
 use http_body_util::Full;
@@ -221,7 +221,9 @@ impl Probe {
     async fn run_without_timeout(&self) -> Result<(Health, String), String> {
         match &self.action {
             Action::Tcp(target) => {
-                let connected = TcpStream::connect(&*self.prober.resolve(target).await?).await;
+                let addresses = self.prober.resolve(target).await?;
+                let connected = try_each(&addresses, HEAD_START, TcpStream::connect).await;
+                let connected = connected.ok_or_else(|| format!("{} has no address", target.host))?;
                 connected.map_err(|error| format!("can't connect: {error}"))?;
                 Ok((Health::Passing, "connected".to_owned()))
             }

@@ -2,7 +2,9 @@
 //! and follows no redirect.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_tls::Connector;
@@ -13,12 +15,16 @@ use hyper::header::{HeaderValue, USER_AGENT};
 use hyper::{Request, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, ToSocketAddrs};
+use tokio::net::{TcpStream, ToSocketAddrs, lookup_host};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::{InvalidDnsNameError, ServerName};
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
 
+use crate::addresses::try_each;
+
+/// The time that a connection to one address has before the next address is tried too.
+pub const HEAD_START: Duration = Duration::from_millis(250);
 /// Limits of the head of an HTTP/1 response.
 const MAX_HEAD_BYTES: usize = 256 << 10;
 const MAX_HEADERS: usize = 2_048;
@@ -78,19 +84,47 @@ trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
-/// Sends `request`, in its version of HTTP, to the first of `addresses` that accepts a connection. With `tls`, the
-/// server's certificate must be valid for `host`. The caller limits the time.
+/// A connection on which nothing has been requested yet.
+pub struct Connection {
+    stream: Box<dyn Stream>,
+    is_http2: bool,
+}
+
+/// Sends `request`, in its version of HTTP, after [`connect`]. The caller limits the time.
 pub async fn send(
     addresses: impl ToSocketAddrs,
     host: &str,
     tls: Option<Tls<'_>>,
-    mut request: Request<Full<Bytes>>,
+    request: Request<Full<Bytes>>,
 ) -> Result<Response, Error> {
-    let agent = HeaderValue::from_static(concat!("cfgstore/", env!("CARGO_PKG_VERSION")));
-    request.headers_mut().entry(USER_AGENT).or_insert(agent);
-    let is_http2 = request.version() == Version::HTTP_2;
+    let addresses = Vec::from_iter(lookup_host(addresses).await.map_err(Error::Connect)?);
+    let connection = connect(&addresses, host, tls, request.version()).await?;
+    connection.send(request).await
+}
 
-    let socket = TcpStream::connect(addresses).await.map_err(Error::Connect)?;
+/// Connects to whichever of `addresses` first accepts a connection and completes the handshake of `tls`, for which its
+/// certificate must be valid for `host`. The caller limits the time.
+pub async fn connect(
+    addresses: &[SocketAddr],
+    host: &str,
+    tls: Option<Tls<'_>>,
+    version: Version,
+) -> Result<Connection, Error> {
+    let is_http2 = version == Version::HTTP_2;
+    let opened = try_each(addresses, HEAD_START, |address| {
+        open(address, host, tls, is_http2)
+    })
+    .await;
+    opened.unwrap_or_else(|| Err(Error::Connect(io::Error::other("the name has no address"))))
+}
+
+async fn open(
+    address: SocketAddr,
+    host: &str,
+    tls: Option<Tls<'_>>,
+    is_http2: bool,
+) -> Result<Connection, Error> {
+    let socket = TcpStream::connect(address).await.map_err(Error::Connect)?;
     socket.set_nodelay(true).map_err(Error::Connect)?;
     let stream: Box<dyn Stream> = match tls {
         None => Box::new(socket),
@@ -108,32 +142,41 @@ pub async fn send(
             )
         }
     };
+    Ok(Connection { stream, is_http2 })
+}
 
-    // Nobody awaits the connection's task, because the response also reports its errors.
-    let stream = TokioIo::new(stream);
-    let mut tasks = JoinSet::new();
-    let response = if is_http2 {
-        let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;
-        tasks.spawn(connection);
-        sender.send_request(request).await?
-    } else {
-        let (mut sender, connection) = http1::Builder::new()
-            .max_buf_size(MAX_HEAD_BYTES)
-            .max_headers(MAX_HEADERS)
-            // Tolerate malformed headers, because the callers mainly need the status.
-            .allow_obsolete_multiline_headers_in_responses(true)
-            .allow_spaces_after_header_name_in_responses(true)
-            .ignore_invalid_headers_in_responses(true)
-            .handshake(stream)
-            .await?;
-        tasks.spawn(connection);
-        sender.send_request(request).await?
-    };
+impl Connection {
+    /// Sends `request`, and returns once the head of the response has arrived. The caller limits the time.
+    pub async fn send(self, mut request: Request<Full<Bytes>>) -> Result<Response, Error> {
+        let agent = HeaderValue::from_static(concat!("cfgstore/", env!("CARGO_PKG_VERSION")));
+        request.headers_mut().entry(USER_AGENT).or_insert(agent);
 
-    let (head, body) = response.into_parts();
-    Ok(Response {
-        head,
-        body,
-        _connection: tasks,
-    })
+        // Nobody awaits the connection's task, because the response also reports its errors.
+        let stream = TokioIo::new(self.stream);
+        let mut tasks = JoinSet::new();
+        let response = if self.is_http2 {
+            let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;
+            tasks.spawn(connection);
+            sender.send_request(request).await?
+        } else {
+            let (mut sender, connection) = http1::Builder::new()
+                .max_buf_size(MAX_HEAD_BYTES)
+                .max_headers(MAX_HEADERS)
+                // Tolerate malformed headers, because the callers mainly need the status.
+                .allow_obsolete_multiline_headers_in_responses(true)
+                .allow_spaces_after_header_name_in_responses(true)
+                .ignore_invalid_headers_in_responses(true)
+                .handshake(stream)
+                .await?;
+            tasks.spawn(connection);
+            sender.send_request(request).await?
+        };
+
+        let (head, body) = response.into_parts();
+        Ok(Response {
+            head,
+            body,
+            _connection: tasks,
+        })
+    }
 }

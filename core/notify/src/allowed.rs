@@ -9,6 +9,7 @@ use url::Host;
 use crate::failure::Failure;
 use crate::network::{Network, is_public};
 use crate::rule::Target;
+use crate::step::{STEP_TIMEOUT, within};
 use crate::validate::{host_and_port, http_url, smtp_server};
 
 /// The hosts and ports to which notifications may be sent. The default allows all of them.
@@ -91,9 +92,14 @@ impl AllowedTargets {
     pub(crate) async fn resolve(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, Failure> {
         self.check_host(host, port)
             .map_err(|error| Failure::transient(error.to_string()))?;
-        let resolved = tokio::net::lookup_host((host, port))
-            .await
-            .map_err(|error| Failure::transient(format!("{host} can't be resolved: {error}")))?;
+        let resolved = within(
+            STEP_TIMEOUT,
+            host,
+            "address",
+            tokio::net::lookup_host((host, port)),
+        )
+        .await?
+        .map_err(|error| Failure::transient(format!("{host} can't be resolved: {error}")))?;
         let allowed: Vec<_> = resolved
             .filter(|&address| self.allows_resolved(address))
             .collect();

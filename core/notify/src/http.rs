@@ -11,9 +11,10 @@ use url::Url;
 
 use crate::allowed::AllowedTargets;
 use crate::failure::Failure;
+use crate::step::{STEP_TIMEOUT, within};
 use crate::validate::host_and_port;
 
-/// Posts JSON and succeeds on a 2xx status. The caller must apply a timeout.
+/// Posts JSON and succeeds on a 2xx status.
 pub(crate) async fn post(
     roots: &SystemRoots,
     allowed: &AllowedTargets,
@@ -27,7 +28,10 @@ pub(crate) async fn post(
     let request =
         request(url, headers, body).map_err(|error| fail(format!("can't build the request: {error}")))?;
     let tls = (url.scheme() == "https").then_some(Tls::System(roots));
-    let sent = cfgstore_http::send(addresses.as_slice(), &host, tls, request).await;
+    let connecting = cfgstore_http::connect(&addresses, &host, tls, request.version());
+    let connected = within(STEP_TIMEOUT, &host, "connection", connecting).await?;
+    let connection = connected.map_err(|error| fail(error.to_string()))?;
+    let sent = within(STEP_TIMEOUT, &host, "response", connection.send(request)).await?;
     let head = sent.map_err(|error| fail(error.to_string()))?.head;
     check_status(&host, head.status, retry_after(&head.headers))
 }

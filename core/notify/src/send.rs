@@ -1,9 +1,9 @@
 //! Makes one attempt to deliver a message.
 
 use std::fmt;
-use std::time::Duration;
 
 use cfgstore_http::SystemRoots;
+use url::Url;
 
 use crate::allowed::AllowedTargets;
 use crate::dogstatsd::Dogstatsd;
@@ -12,13 +12,9 @@ use crate::failure::Failure;
 use crate::message::Message;
 use crate::rule::{Email, Rule, Slack, Target, Webhook};
 use crate::secret::{SecretRef, Secrets};
-use crate::validate::{http_url, is_reference, slack_url, smtp_server};
+use crate::validate::{InvalidRule, check_channel, http_url, is_reference, slack_url, smtp_server};
 use crate::webhook::{DELIVERY_HEADER, SIGNATURE_HEADER, signature};
 use crate::{http, slack, smtp, webhook};
-
-/// Timeout of one attempt, from name resolution to the response. E-mail gets three times as long, because
-/// mail servers delay their replies on purpose.
-pub const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Sends messages, with the secrets of this member.
 pub struct Sender {
@@ -55,17 +51,24 @@ impl Sender {
         Sender { dogstatsd, ..self }
     }
 
+    /// Refuses a new target that names a channel which its webhook would ignore. A URL in a secret that this member
+    /// cannot read passes.
+    pub fn check_channel(&self, target: &Target) -> Result<(), InvalidRule> {
+        match target {
+            Target::Slack(slack) if !slack.channel.is_empty() => {
+                self.slack_url(slack).map_or(Ok(()), |url| check_channel(&url))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Makes one attempt, which succeeds if the target acknowledges the message. Requires a tokio runtime
     /// with time and I/O. If the future is dropped, the message may or may not have arrived.
     pub async fn send(&self, rule: &Rule, message: &Message, now_unix_ms: i64) -> Result<(), Failure> {
         match &rule.target {
-            Target::Webhook(webhook) => {
-                with_timeout(SEND_TIMEOUT, self.webhook(webhook, message, now_unix_ms)).await
-            }
-            Target::Slack(slack) => with_timeout(SEND_TIMEOUT, self.slack(slack, message)).await,
-            Target::Email(email) => {
-                with_timeout(3 * SEND_TIMEOUT, self.email(email, message, now_unix_ms)).await
-            }
+            Target::Webhook(webhook) => self.webhook(webhook, message, now_unix_ms).await,
+            Target::Slack(slack) => self.slack(slack, message).await,
+            Target::Email(email) => self.email(email, message, now_unix_ms).await,
             Target::Dogstatsd => self.dogstatsd(message).await,
         }
     }
@@ -84,15 +87,17 @@ impl Sender {
         http::post(&self.roots, &self.allowed, &url, &headers, body).await
     }
 
+    fn slack_url(&self, target: &Slack) -> Result<Url, Failure> {
+        if !is_reference(&target.url) {
+            return slack_url(&target.url).map_err(Failure::permanent);
+        }
+        let url = slack_url(&self.secret(&target.url)?);
+        // The failure is transient because the secret can be fixed without changing the rule.
+        url.map_err(|why| Failure::transient(format!("the URL at {}: {why}", target.url)))
+    }
+
     async fn slack(&self, target: &Slack, message: &Message) -> Result<(), Failure> {
-        let url = match is_reference(&target.url) {
-            true => {
-                let url = slack_url(&self.secret(&target.url)?);
-                // The failure is transient because the secret can be fixed without changing the rule.
-                url.map_err(|why| Failure::transient(format!("the URL at {}: {why}", target.url)))?
-            }
-            false => slack_url(&target.url).map_err(Failure::permanent)?,
-        };
+        let url = self.slack_url(target)?;
         http::post(
             &self.roots,
             &self.allowed,
@@ -113,7 +118,7 @@ impl Sender {
         let login = password
             .as_deref()
             .map(|password| (target.user.as_str(), password));
-        smtp::send(&self.allowed, &server, login, email, SEND_TIMEOUT).await
+        smtp::send(&self.allowed, &server, login, email).await
     }
 
     async fn dogstatsd(&self, message: &Message) -> Result<(), Failure> {
@@ -130,18 +135,5 @@ impl Sender {
     fn secret(&self, reference: &str) -> Result<String, Failure> {
         let reference = SecretRef::parse(reference).map_err(Failure::transient)?;
         self.secrets.resolve(&reference).map_err(Failure::transient)
-    }
-}
-
-async fn with_timeout(
-    timeout: Duration,
-    attempt: impl Future<Output = Result<(), Failure>>,
-) -> Result<(), Failure> {
-    match tokio::time::timeout(timeout, attempt).await {
-        Ok(outcome) => outcome,
-        Err(_) => Err(Failure::transient(format!(
-            "no response within {} s",
-            timeout.as_secs()
-        ))),
     }
 }

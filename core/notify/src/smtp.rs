@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cfgstore_http::try_each;
 use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
 use lettre::transport::smtp::client::{AsyncSmtpConnection, TlsParameters};
 use lettre::transport::smtp::extension::ClientId;
@@ -9,7 +10,16 @@ use lettre::transport::smtp::extension::ClientId;
 use crate::allowed::AllowedTargets;
 use crate::failure::Failure;
 use crate::secret::scrub;
+use crate::step::within;
 use crate::validate::{Encryption, SmtpServer};
+
+/// The limit for each step before the message. It is long, because mail servers delay their replies on purpose.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
+/// The limit for the recipients and the message. Giving up while the server scans the message would send it twice.
+const MESSAGE_TIMEOUT: Duration = Duration::from_secs(120);
+const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time that one address has for its greeting before the next one is tried too.
+const HEAD_START: Duration = Duration::from_secs(1);
 
 /// Sends an e-mail, with an optional `(user, password)`. It fails if the server rejects any recipient.
 pub(crate) async fn send(
@@ -17,7 +27,6 @@ pub(crate) async fn send(
     server: &SmtpServer,
     login: Option<(&str, &str)>,
     email: lettre::Message,
-    timeout: Duration,
 ) -> Result<(), Failure> {
     let addresses = allowed.resolve(&server.host, server.port).await?;
     let (implicit_tls, starttls) = match server.encryption {
@@ -25,28 +34,45 @@ pub(crate) async fn send(
         Encryption::StartTls => (None, Some(tls(server)?)),
         Encryption::Tls => (Some(tls(server)?), None),
     };
-    // lettre's transport would resolve the name again, so the session uses a connection directly.
-    let session = async {
-        let hello = hello();
-        let mut connection =
-            AsyncSmtpConnection::connect_tokio1(&addresses[..], Some(timeout), &hello, implicit_tls, None)
-                .await?;
-        if let Some(parameters) = starttls {
-            connection.starttls(parameters, &hello).await?;
-        }
-        if let Some((user, password)) = login {
-            let credentials = Credentials::new(user.to_owned(), password.to_owned());
-            connection.auth(DEFAULT_MECHANISMS, &credentials).await?;
-        }
-        connection.send(email.envelope(), &email.formatted()).await?;
-        // This sends QUIT and ignores errors, because the server has accepted the message.
-        connection.abort().await;
-        Ok(())
-    };
+    let host = &server.host;
     let password = login.map(|(_, password)| password);
-    session
-        .await
-        .map_err(|error| failure(&server.host, &error, password.as_slice()))
+    let fail = |error| failure(host, &error, password.as_slice());
+
+    // lettre's transport would resolve the name again, so the session uses a connection directly.
+    let hello = hello();
+    let open =
+        |address| AsyncSmtpConnection::connect_tokio1(address, None, &hello, implicit_tls.clone(), None);
+    let opened = within(
+        REPLY_TIMEOUT,
+        host,
+        "greeting",
+        try_each(&addresses, HEAD_START, open),
+    )
+    .await?;
+    let opened = opened.ok_or_else(|| Failure::transient(format!("{host} has no address")))?;
+    let mut connection = opened.map_err(fail)?;
+    if let Some(parameters) = starttls {
+        let securing = connection.starttls(parameters, &hello);
+        within(REPLY_TIMEOUT, host, "response to STARTTLS", securing)
+            .await?
+            .map_err(fail)?;
+    }
+    if let Some((user, password)) = login {
+        let credentials = Credentials::new(user.to_owned(), password.to_owned());
+        let logging_in = connection.auth(DEFAULT_MECHANISMS, &credentials);
+        within(REPLY_TIMEOUT, host, "response to the login", logging_in)
+            .await?
+            .map_err(fail)?;
+    }
+    let content = email.formatted();
+    let sending = connection.send(email.envelope(), &content);
+    within(MESSAGE_TIMEOUT, host, "response to the message", sending)
+        .await?
+        .map_err(fail)?;
+
+    // The server has accepted the message. So the caller does not wait for QUIT, where it might give up and send again.
+    tokio::spawn(async move { tokio::time::timeout(QUIT_TIMEOUT, connection.abort()).await });
+    Ok(())
 }
 
 /// Returns the host's name, with which a client must greet (RFC 5321, 4.1.4). Some relays refuse the library's

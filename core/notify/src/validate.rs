@@ -112,6 +112,20 @@ fn check_slack(slack: &Slack) -> Result<(), InvalidRule> {
     slack_url(&slack.url).map(drop).map_err(|why| invalid("URL", why))
 }
 
+/// Refuses a channel for Slack's own webhooks. Mattermost's and others post to the channel that a message names.
+pub(crate) fn check_channel(url: &Url) -> Result<(), InvalidRule> {
+    let host = url.host_str().unwrap_or_default().trim_end_matches('.');
+    if !matches!(host, "hooks.slack.com" | "hooks.slack-gov.com") {
+        return Ok(());
+    }
+    let why = Reason::with_hint(
+        "Slack ignores it, and posts to the channel that the webhook was created for",
+        "; ",
+        "create a webhook for that channel, and leave the channel empty, as with --channel ''",
+    );
+    Err(invalid("channel", why))
+}
+
 /// Returns whether `text` is a secret reference and not a literal value.
 pub(crate) fn is_reference(text: &str) -> bool {
     text.starts_with("env:") || text.starts_with("file:")

@@ -122,7 +122,8 @@ pub struct SetNotify {
         conflicts_with_all = ["dogstatsd", "slack", "smtp"]
     )]
     pub secret: Option<String>,
-    /// Slack channel [default: the webhook's channel]
+    /// Channel for Mattermost and similar servers; refused for Slack's own webhooks, which ignore it [default: the
+    /// webhook's channel]
     #[arg(long, conflicts_with_all = ["dogstatsd", "webhook", "smtp"])]
     pub channel: Option<String>,
     /// The sender's address

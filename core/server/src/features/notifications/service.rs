@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cfgstore_client::{Message, cause};
 use cfgstore_host::grpc::{Reply, Request, keys_text};
-use cfgstore_notify::{Email, Failure, Kind, Rule, Slack, Target, TargetNotAllowed, Webhook};
+use cfgstore_notify::{Email, Failure, InvalidRule, Kind, Rule, Slack, Target, TargetNotAllowed, Webhook};
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::change::Kind as WireKind;
@@ -36,8 +36,13 @@ impl Notifier {
         let rule = from_wire(request.get_ref().notification.clone().unwrap_or_default())?;
         let keys = keys_text(KeyRange::new(&rule.key, &rule.range_end));
         request.describe(|_| format!("rule {} on {keys}", rule.name));
-        rule.check()
-            .map_err(|error| Message::ending_in(&error, error.hint()).into_status(Code::InvalidArgument))?;
+        let refuse =
+            |error: InvalidRule| Message::ending_in(&error, error.hint()).into_status(Code::InvalidArgument);
+        rule.check().map_err(refuse)?;
+        // A rule that already has a channel can still be edited.
+        if !self.has_stored_target(&rule) {
+            self.sender.check_channel(&rule.target).map_err(refuse)?;
+        }
         let allowed = self.sender.allowed_targets();
         allowed.check(&rule.target).map_err(|error| {
             Message::ending_in(&error, TargetNotAllowed::HINT).into_status(Code::InvalidArgument)
@@ -163,6 +168,11 @@ impl Notifier {
         let found = state.notifications().find(|(known, _)| *known == name);
         let missing = || Status::not_found(format!("there is no notification rule {name:?}"));
         found.map(|(_, rule)| rule.clone()).ok_or_else(missing)
+    }
+
+    fn has_stored_target(&self, rule: &Rule) -> bool {
+        let stored = self.find(&rule.name).map(|known| Rule::from_bytes(&known.rule));
+        matches!(stored, Ok(Ok(stored)) if stored.target == rule.target)
     }
 
     fn retried(&self, name: &str, delivered: u64) -> Reply<pb::RetryDeadLettersResponse> {
