@@ -45,7 +45,7 @@ services:
   store:
     image: cfgstore
     # Without its volume, this member serves no data until it is restored.
-    command: [cfgstored, --require-membership, --auto-compaction-retention=24h]
+    command: [cfgstored, --require-membership]
     volumes: ["store:/var/lib/cfgstore", "backups:/var/backups/cfgstore"]
     restart: unless-stopped
     stop_grace_period: 60s

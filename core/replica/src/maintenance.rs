@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use cfgstore_store::{Caller, Command, Txn};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Instant as _, LogIdOptionExt, RaftMetrics};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -20,6 +21,7 @@ use crate::disk::Disk;
 use crate::open::restart::Start;
 use crate::platform;
 use crate::position::Position;
+use crate::proposal::queue::{Origin, Proposer};
 use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::Published;
 use crate::raft::types::{LogId, Raft, TypeConfig};
@@ -38,6 +40,8 @@ const SNAPSHOT_GRACE: Duration = Duration::from_secs(1);
 /// First and longest backoff after a failed snapshot.
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_LAST: Duration = Duration::from_secs(60);
+/// A snapshot is replaced early if it exceeds twice the necessary size by this much.
+const MIN_SHRINK_BYTES: u64 = 16 << 20;
 
 /// Backoff after a failed snapshot.
 #[derive(Default)]
@@ -132,6 +136,22 @@ fn checkpoint_interval(state_bytes: u64, entries_per_mib: u64) -> u64 {
     entries_per_mib.saturating_mul(state_bytes.div_ceil(1 << 20).max(1))
 }
 
+/// Returns whether the state has shrunk so much that a snapshot of the former size is worth replacing.
+fn is_oversized(former_bytes: u64, present_bytes: u64) -> bool {
+    former_bytes >= 2 * present_bytes + MIN_SHRINK_BYTES
+}
+
+/// Adds an entry that changes nothing, so that an idle member can write a second snapshot. The log is purged only up to
+/// the older of two.
+fn advance_log(proposer: &Proposer) {
+    // If the entry is not written, the next check asks again.
+    let _ = proposer.enqueue(
+        &Caller::default(),
+        &[Command::Txn(Txn::default())],
+        Origin::Client,
+    );
+}
+
 /// The progress at which the scheduler checks again. A check makes a system call on Raft's thread, so it does
 /// not run for each entry.
 #[derive(Default)]
@@ -215,7 +235,7 @@ impl Maintenance {
     }
 
     /// Schedules maintenance until the member stops. Runs as a task.
-    pub(crate) async fn run(self, raft: Raft) {
+    pub(crate) async fn run(self, raft: Raft, proposer: Proposer) {
         let shared = &self.shared;
         let mut applied = shared.published.applied_index();
         let mut checkpoint_index = *applied.borrow();
@@ -287,7 +307,20 @@ impl Maintenance {
                 _ => last_size,
             };
             let has_shrunk = space.snapshot_bytes() + shared.segment_size_bytes <= last_estimate;
-            let is_due = is_lost || until_snapshot == 0 || is_tight && (replaces_segment || has_shrunk);
+            // The files of a state that has shrunk would stay until the log has grown by their size. Both snapshots are
+            // replaced, one after the other, while little is written.
+            let oldest_size = snapshots.first().map_or(0, |info| info.file.size_bytes);
+            let is_wasteful = woken.is_err()
+                && (is_oversized(last_estimate, space.snapshot_bytes())
+                    || is_oversized(oldest_size, last_size));
+            let has_new_entries = newest_index < Some(index);
+            if is_wasteful && !has_new_entries {
+                advance_log(&proposer);
+            }
+            let is_due = is_lost
+                || until_snapshot == 0
+                || is_tight && (replaces_segment || has_shrunk)
+                || is_wasteful && has_new_entries;
             let snapshot = is_due && space.fits_snapshot() && retry.is_due();
             let has_checkpoint = shared.checkpoint_bytes.load(Relaxed) > 0;
             let state_bytes = checkpoint::estimate_bytes(&shared.published.state());

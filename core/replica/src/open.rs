@@ -591,7 +591,12 @@ impl Parts {
                 self.snapshots.clone(),
                 self.config.data_dir.clone(),
             )),
-            tokio::spawn(member.maintenance.clone().run(member.raft.clone())),
+            tokio::spawn(
+                member
+                    .maintenance
+                    .clone()
+                    .run(member.raft.clone(), self.proposer.clone()),
+            ),
             tokio::spawn(monitor::watch_raft(
                 member.raft.clone(),
                 self.config.fatal.clone(),

@@ -180,7 +180,8 @@ pub struct Flags {
     auto_compaction_mode: String,
     /// History to keep: a duration such as 24h, or a number of revisions; 0 keeps everything [default: 0;
     /// with ZooKeeper's clients, or without client URLs and a cluster, the latest 10000 revisions, limited to
-    /// half of the quota and a sixteenth of the disk]
+    /// half of the quota and a sixteenth of the disk; without client URLs and a cluster, also to about the size of
+    /// the live data, or 64 MiB if that is more]
     #[arg(long, value_name = "RETENTION")]
     auto_compaction_retention: Option<String>,
     /// Interval of progress notifications for idle watches

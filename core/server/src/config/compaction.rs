@@ -20,9 +20,11 @@ pub enum AutoCompaction {
     /// While history uses more than half of the quota or a sixteenth of the available disk space, its older
     /// half is discarded. History is also discarded before a write would exceed the quota. An unattended
     /// store therefore keeps working as long as its live data fits.
+    ///
+    /// Within these limits, history takes about as much as the live data, or 64 MiB if that is more.
     Bounded,
     /// Like `Off` until a member of the cluster first listens for ZooKeeper's clients, and like `Bounded` from then on.
-    /// The server speaks both etcd's protocol and ZooKeeper's.
+    /// The server speaks both etcd's protocol and ZooKeeper's. For etcd's clients, history may outgrow the live data.
     BoundedWithZooKeeper,
 }
 

@@ -4,6 +4,8 @@
 //! URLs or belongs to a cluster compacts only if it is configured to, like etcd, or if the store serves
 //! ZooKeeper's clients, which never compact.
 
+mod share;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
@@ -16,9 +18,12 @@ use tokio::time::Instant;
 use super::{LeaderTask, Tasks, Term};
 use crate::config::compaction::{AutoCompaction, BOUNDED_REVISIONS, HOUR};
 use crate::context::Context;
+use share::Share;
 
 const REVISIONS_EVERY: Duration = Duration::from_secs(300);
 const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// Large writes can exceed the [`Share`] several times within a second.
+const BUSY_CHECK_EVERY: Duration = Duration::from_millis(100);
 
 /// Applies the configured policy.
 pub(crate) fn start(ctx: &Arc<Context>, tasks: &mut Tasks) {
@@ -33,6 +38,7 @@ pub(crate) fn start(ctx: &Arc<Context>, tasks: &mut Tasks) {
     tasks.lead(ctx, move |ctx| Compactor {
         ctx,
         expired: expired.clone(),
+        share: Share::new(),
     });
 }
 
@@ -40,12 +46,14 @@ struct Compactor {
     ctx: Arc<Context>,
     /// The revision that [`find_expired`] wants compacted, or 0.
     expired: Arc<AtomicI64>,
+    share: Share,
 }
 
 impl LeaderTask for Compactor {
     fn interval(&self) -> Duration {
         match self.ctx.config.auto_compaction {
             AutoCompaction::Revisions(_) => REVISIONS_EVERY,
+            _ if self.share.is_busy() => BUSY_CHECK_EVERY,
             _ => CHECK_EVERY,
         }
     }
@@ -63,6 +71,9 @@ impl LeaderTask for Compactor {
                     && compact_to_free_space(ctx, revision).await
                 {}
             }
+        }
+        if policy == AutoCompaction::Bounded {
+            self.share.enforce(ctx).await;
         }
     }
 }

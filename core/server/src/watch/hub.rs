@@ -43,8 +43,8 @@ struct Inner {
     /// The revision at which streams were last asked to report progress. It stays ahead of the compacted revisions, so
     /// that a client whose keys do not change can resume its watch.
     milestone: watch::Sender<i64>,
-    /// The revision of the latest compaction.
-    compacted: i64,
+    /// The revision of the latest compaction, until a milestone has followed it.
+    compacted: Option<i64>,
     /// Set while nothing needs events. `dispatched` is then outdated.
     parked: Option<Parked>,
     /// The scan in progress, while the hub has yielded.
@@ -131,7 +131,7 @@ impl Hub {
         let inner = Inner {
             dispatched: revision,
             milestone: watch::Sender::new(revision),
-            compacted: 0,
+            compacted: None,
             parked: None,
             walk: None,
             uncompacted: Vec::new(),
@@ -302,7 +302,7 @@ impl Hub {
         if revision > inner.dispatched + 1 {
             inner.uncompacted.push(before.clone());
         }
-        inner.compacted = revision;
+        inner.compacted = Some(revision);
         inner.mark_milestone_if_due();
     }
 
@@ -464,9 +464,11 @@ impl Inner {
 
     fn mark_milestone_if_due(&mut self) {
         let last = *self.milestone.borrow();
-        let is_compacted = last < self.compacted && self.compacted <= self.dispatched;
-        if is_compacted || self.dispatched >= last + MILESTONE_REVISIONS {
-            self.milestone.send_replace(self.dispatched);
+        let dispatched = self.dispatched;
+        // With large values, few revisions are kept. So the next compaction could pass a milestone that this one spares.
+        let follows_compaction = self.compacted.take_if(|it| *it <= dispatched).is_some();
+        if (follows_compaction && dispatched > last) || dispatched >= last + MILESTONE_REVISIONS {
+            self.milestone.send_replace(dispatched);
         }
     }
 

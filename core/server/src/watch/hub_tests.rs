@@ -588,3 +588,18 @@ fn an_idle_hub_keeps_a_compacted_state_only_until_its_revisions_are_published() 
     assert_eq!(hub.wait(&mut applied).now_or_never(), None);
     assert_eq!(hub.dispatched(), 5);
 }
+
+#[test]
+fn each_compaction_is_followed_by_one_milestone() {
+    let mut store = Store::new();
+    let hub = Hub::new(1, 10);
+    let milestones = hub.milestones();
+    for (compacted, milestone) in [(Some(2), 4), (Some(3), 7), (None, 7)] {
+        (0..3).for_each(|_| put(&mut store, "k"));
+        hub.dispatch(&store.state());
+        if let Some(revision) = compacted {
+            hub.compacting(&store.state(), revision);
+        }
+        assert_eq!(*milestones.borrow(), milestone);
+    }
+}

@@ -310,7 +310,14 @@ fn check_unchanged(changes: &[pb::Change], since: i64) -> Result<(), Status> {
 
 /// Fails if a key that does not exist did so at the revision `since`. A put would undo its deletion.
 fn check_not_deleted(state: &State, key: &[u8], since: i64) -> Result<(), Status> {
-    if since == 0 || !matches!(state.get_at(key, since), Ok(Some(_))) {
+    let is_deleted = || match state.get_at(key, since) {
+        Ok(then) => then.is_some(),
+        // The change log outlives a compaction.
+        Err(_) => state
+            .last_change(key)
+            .is_some_and(|change| change.record.mod_revision() > since),
+    };
+    if since == 0 || !is_deleted() {
         return Ok(());
     }
     let message = cause!("{} was deleted after revision {since}", key.escape_ascii())
