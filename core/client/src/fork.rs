@@ -116,6 +116,11 @@ impl SocketFd {
             .map(AsFd::as_fd)
     }
 
+    /// Like [`SocketFd::get`] without its system call, for an owner that a forked child never uses.
+    pub fn unchecked(&self) -> BorrowedFd<'_> {
+        self.fd.as_ref().expect("only `drop` takes it").as_fd()
+    }
+
     /// Returns whether the peer has closed the connection, which a runtime notices only when it next runs.
     pub fn is_hung_up(&self) -> bool {
         self.get().is_none_or(|fd| {

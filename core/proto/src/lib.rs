@@ -11,12 +11,14 @@
 //! Each service `X` generates the module `x_client`. `build.rs` says which also have `x_server`.
 //!
 //! `rpc.rs` states the permission and the other properties of each call. `error_code.rs` has the codes by which
-//! callers tell errors apart. The crate `vocabulary` has the texts that stand in for a code.
+//! callers tell errors apart. The crate `vocabulary` has the texts that stand in for a code. `frames.rs` has the
+//! format in which unary calls cross a host's socket.
 
 // Generated items have documentation only where the .proto files have comments.
 #![allow(missing_docs, clippy::doc_lazy_continuation, clippy::large_enum_variant)]
 
 mod error_code;
+pub mod frames;
 pub mod rpc;
 
 pub use error_code::ErrorCode;

@@ -18,7 +18,7 @@ use crate::settings::address::Address;
 use crate::settings::options::Options;
 use crate::settings::trust;
 use crate::sys::{self, ForkLocal};
-use crate::transport::interrupt;
+use crate::transport::{frames, interrupt};
 
 #[derive(Debug)]
 pub(super) struct Driver {
@@ -34,6 +34,7 @@ struct Session {
     /// Declared before `runner`, so that connections are dropped before their runtime.
     client: Client,
     runner: Runner,
+    owner: Identity,
 }
 
 enum Runner {
@@ -86,7 +87,12 @@ impl Driver {
                 Mode::NoThread => Runner::OnCall(new_runtime()?),
                 Mode::BackgroundThread => Runner::Background(Background::start()?),
             };
-            Ok(Session { client, runner })
+            let owner = Identity::current();
+            Ok(Session {
+                client,
+                runner,
+                owner,
+            })
         })
     }
 
@@ -108,12 +114,26 @@ impl Driver {
     pub fn run<T>(&self, call: impl AsyncFnOnce(Client) -> Result<T>) -> Result<T> {
         let session = self.session()?;
         let client = session.client.clone();
-        self.block_on(async { call(client).await })
+        session.block_on(async { call(client).await })
     }
 
     /// Runs a future to completion. In mode `NoThread`, this also runs other ready tasks. Inside
     /// [`interruptible`](super::interruptible), the program's signal handlers can run during the wait.
     pub fn block_on<T>(&self, future: impl Future<Output = Result<T>>) -> Result<T> {
+        self.session()?.block_on(future)
+    }
+
+    /// Returns the runtime that keeps running between calls, if this mode has one.
+    pub fn background(&self) -> Result<Option<Handle>> {
+        match &self.session()?.runner {
+            Runner::OnCall(_) => Ok(None),
+            Runner::Background(background) => Ok(Some(background.handle.clone())),
+        }
+    }
+}
+
+impl Session {
+    fn block_on<T>(&self, future: impl Future<Output = Result<T>>) -> Result<T> {
         let mut result = None;
         self.finish(Box::pin(async { result = Some(future.await) }))?;
         result.expect("the future has finished")
@@ -123,18 +143,18 @@ impl Driver {
     fn finish(&self, mut future: LocalBoxFuture<'_, ()>) -> Result<()> {
         refuse_inside_a_runtime()?;
         if !interrupt::is_possible() {
-            return self.drive(future);
+            self.drive(future);
+            return Ok(());
         }
-        let owner = Identity::current();
         loop {
             if self
-                .drive(async { timeout(interrupt::CHECK_INTERVAL, &mut future).await })?
+                .drive(async { timeout(interrupt::CHECK_INTERVAL, &mut future).await })
                 .is_ok()
             {
                 return Ok(());
             }
             let checked = interrupt::check_interrupt();
-            if Identity::current() != owner {
+            if Identity::current() != self.owner {
                 // The connection belongs to the parent, which continues the call.
                 std::mem::forget(future);
                 return Err(interrupt::canceled(
@@ -143,29 +163,24 @@ impl Driver {
             }
             if let Err(canceled) = checked {
                 // The future's destructors may need the runtime, for example to revoke a lease.
-                let _context = self.session()?.runner.enter();
+                let _context = self.runner.enter();
                 drop(future);
                 return Err(canceled);
             }
         }
     }
 
-    fn drive<T>(&self, future: impl Future<Output = T>) -> Result<T> {
-        Ok(match &self.session()?.runner {
+    fn drive<T>(&self, future: impl Future<Output = T>) -> T {
+        frames::with_blocking_waits(|| match &self.runner {
             Runner::OnCall(runtime) => runtime.block_on(async {
-                settle().await;
+                // A connection with frames has no task, and notices by itself that it is closed.
+                if runtime.metrics().num_alive_tasks() > 0 {
+                    settle().await;
+                }
                 future.await
             }),
             Runner::Background(background) => background.handle.block_on(future),
         })
-    }
-
-    /// Returns the runtime that keeps running between calls, if this mode has one.
-    pub fn background(&self) -> Result<Option<Handle>> {
-        match &self.session()?.runner {
-            Runner::OnCall(_) => Ok(None),
-            Runner::Background(background) => Ok(Some(background.handle.clone())),
-        }
     }
 }
 

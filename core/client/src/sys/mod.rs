@@ -12,6 +12,7 @@ pub use daemon::start_in_background;
 pub use fork_local::ForkLocal;
 pub(crate) use library::current_object_path;
 pub use poll::Timer;
+pub(crate) use poll::ready;
 pub(crate) use process::{User, host_name, other_owner, with_fs_user, with_signals_blocked};
 
 use std::fs::File;

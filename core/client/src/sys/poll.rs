@@ -1,11 +1,21 @@
-//! A timer that other event loops can wait on.
+//! A timer that other event loops can wait on, and the runtime's wait for any descriptor.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 use std::ptr;
 use std::time::Duration;
 
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+
 use super::check;
+
+/// Waits until a descriptor is ready. The runtime knows it only for that time.
+pub(crate) async fn ready(fd: BorrowedFd<'_>, interest: Interest) -> io::Result<()> {
+    // SAFETY: the borrow keeps the descriptor open for as long as it is registered.
+    let registered = unsafe { AsyncFd::register_with_interest(fd, interest) }?;
+    registered.ready(interest).await.map(drop)
+}
 
 /// A descriptor that becomes readable after a delay.
 pub struct Timer(OwnedFd);

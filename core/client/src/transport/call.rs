@@ -12,10 +12,8 @@ use crate::data::keyspace::printable;
 use crate::error::{Error, ErrorKind, advice_topic};
 use crate::message::Message;
 use crate::transport::connection::Connection;
+pub(crate) use crate::transport::frames::MAX_RESPONSE_BYTES;
 use crate::transport::refusal::{Effect, Failure};
-
-/// Maximum size of a response message.
-pub(crate) const MAX_RESPONSE_BYTES: usize = 1 << 30;
 
 /// Number of rejected login tokens after which a call fails. Even a new token can be rejected, because each change to a
 /// user or a role invalidates all JWTs.

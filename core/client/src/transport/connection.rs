@@ -1,7 +1,10 @@
-//! HTTP/2 connections whose errors report whether the request was sent.
+//! Connections whose errors report whether the request was sent.
 //!
 //! A write must not be sent twice. tonic's channel buffers requests, reconnects implicitly and does not
 //! report whether a request was sent, so this crate uses hyper directly.
+//!
+//! A connection uses HTTP/2, or [`Frames`] where a host's socket offers them. Frames carry one unary call at a time. So
+//! the first stream, or the first call that overlaps another, opens a second socket for HTTP/2.
 
 use std::error::Error as _;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,11 +12,11 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_proto::{frames, rpc};
 use cfgstore_tls::{Connector, HandshakeError};
 use cfgstore_vocabulary::etcd::EtcdError;
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
-use hyper::body::Incoming;
+use futures_util::future::{self, BoxFuture};
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -25,8 +28,9 @@ use crate::fork::SocketFd;
 use crate::settings::credentials::TlsOptions;
 use crate::settings::options::Options;
 use crate::trace;
-use crate::transport::endpoint::Endpoint;
+use crate::transport::endpoint::{Endpoint, Socket};
 use crate::transport::first_read::{AlertFlag, FirstRead, Speaks};
+use crate::transport::frames::Frames;
 use crate::transport::refusal::{Effect, Failure, TransportError};
 use crate::transport::tls::NonVectoredSocket;
 use crate::transport::token::{LoginToken, TOKEN_HEADER, has_token};
@@ -76,13 +80,32 @@ trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Transport for T {}
 
 /// A request that waits for the head of its response.
-pub(crate) type Sending = BoxFuture<'static, std::result::Result<Response<Incoming>, TransportError>>;
+pub(crate) type Sending = BoxFuture<'static, std::result::Result<Response<Body>, TransportError>>;
+
+type Http2 = http2::SendRequest<Body>;
+
+/// Opens HTTP/2 when it is first needed. Any call that waits for it drives it, because another one may be paused.
+type LateHttp2 = future::Shared<BoxFuture<'static, std::result::Result<Http2, String>>>;
+
+/// The protocols that a new connection may use.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Protocols {
+    /// All calls use [`Connection::socket`].
+    Http2,
+    FramesIfOffered,
+}
+
+#[derive(Clone)]
+enum Link {
+    Http2(Http2),
+    Frames(Arc<Frames>, LateHttp2),
+}
 
 /// One connection to one endpoint. Cheap to clone; closed when the last clone and the last call on it are
 /// gone.
 #[derive(Clone)]
 pub(crate) struct Connection {
-    requests: http2::SendRequest<Body>,
+    link: Link,
     shared: Arc<Shared>,
     /// The token that requests on this clone carry.
     token: Option<Arc<LoginToken>>,
@@ -103,58 +126,30 @@ struct Shared {
 
 impl Connection {
     /// Boxed, so that the HTTP/2 connection is compiled in this crate and not again in each that makes calls.
-    pub fn open<'a>(endpoint: &'a Endpoint, setup: &'a Setup) -> BoxFuture<'a, std::io::Result<Connection>> {
-        Connection::open_unboxed(endpoint, setup).boxed()
+    pub fn open<'a>(
+        endpoint: &'a Endpoint,
+        setup: &'a Setup,
+        protocols: Protocols,
+    ) -> BoxFuture<'a, std::io::Result<Connection>> {
+        Connection::open_unboxed(endpoint, setup, protocols).boxed()
     }
 
-    async fn open_unboxed(endpoint: &Endpoint, setup: &Setup) -> std::io::Result<Connection> {
-        let socket = endpoint.connect(setup.may_spawn, setup.connect_timeout).await?;
-        if setup.is_private {
-            socket.check_private()?;
-        }
-        let second = socket.second_fd()?;
+    async fn open_unboxed(
+        endpoint: &Endpoint,
+        setup: &Setup,
+        protocols: Protocols,
+    ) -> std::io::Result<Connection> {
+        let socket = setup.connect(endpoint).await?;
+        let second = Arc::new(socket.second_fd()?);
         let alert = AlertFlag::default();
-        let (socket, acceptance): (Box<dyn Transport>, _) = match endpoint {
-            Endpoint::Tcp(member) if member.tls => {
-                let stream = setup
-                    .connector()?
-                    .connect(&member.host, NonVectoredSocket(socket))
-                    .await?;
-                let (socket, acceptance) = FirstRead::new(stream, Speaks::Tls);
-                (Box::new(socket), Some(acceptance))
-            }
-            Endpoint::Tcp(_) => {
-                let (socket, acceptance) =
-                    FirstRead::new(socket, Speaks::Plain([setup.alert.clone(), alert.clone()]));
-                (Box::new(socket), setup.alert.is_set().then_some(acceptance))
-            }
-            Endpoint::Unix(_) => (Box::new(socket), None),
+        let link = if protocols == Protocols::FramesIfOffered && socket.offers_frames() {
+            let connecting = setup.connect(endpoint);
+            let http2 = async { start_http2(Box::new(connecting.await?), Windows::OWN, false).await };
+            let http2 = http2.map(|opened| opened.map_err(|error| error.to_string()));
+            Link::Frames(Arc::new(Frames::start(second.clone())), http2.boxed().shared())
+        } else {
+            Link::Http2(open_http2(socket, endpoint, setup, &alert).await?)
         };
-        let (socket, windows): (Box<dyn Transport>, _) = match setup.forwards {
-            true => (Box::new(YieldBeforeWrite::new(socket)), Windows::FORWARDED),
-            false => (socket, Windows::OWN),
-        };
-        let mut builder = http2::Builder::new(TokioExecutor::new());
-        builder
-            .timer(TokioTimer::new())
-            // A late response to a cancelled call counts as an error, for the lifetime of the connection.
-            .max_local_error_reset_streams(None)
-            .initial_stream_window_size(windows.stream)
-            .initial_connection_window_size(windows.connection);
-        if !endpoint.is_unix() {
-            builder
-                .keep_alive_interval(PING_AFTER)
-                .keep_alive_timeout(PING_TIMEOUT);
-        }
-        let (requests, driver) = builder
-            .handshake(TokioIo::new(socket))
-            .await
-            .map_err(std::io::Error::other)?;
-        // Errors are reported through the calls on the connection.
-        tokio::spawn(driver);
-        if let Some(acceptance) = acceptance {
-            acceptance.wait().await?;
-        }
         let origin = endpoint
             .origin()
             .parse()
@@ -163,13 +158,13 @@ impl Connection {
             endpoint: endpoint.clone(),
             origin,
             client_name: setup.client_name.clone(),
-            socket: Arc::new(second),
+            socket: second,
             last_response: Arc::default(),
             alert,
             has_checked_version: AtomicBool::new(false),
         };
         Ok(Connection {
-            requests,
+            link,
             shared: Arc::new(shared),
             token: None,
             metadata: None,
@@ -219,7 +214,14 @@ impl Connection {
     }
 
     pub fn is_closed(&self) -> bool {
-        self.requests.is_closed()
+        match &self.link {
+            Link::Http2(http2) => http2.is_closed(),
+            Link::Frames(frames, http2) => {
+                let opened = http2.peek();
+                frames.is_closed()
+                    || opened.is_some_and(|opened| opened.as_ref().map_or(true, Http2::is_closed))
+            }
+        }
     }
 
     /// Returns the time since the server last responded to a call, if it ever has.
@@ -279,22 +281,17 @@ impl Connection {
         }
         let context = trace::current().inspect(|context| context.add_to(headers));
         let traced_origin = context.map(|_| self.origin());
-        let response = self.requests.try_send_request(request);
         let (alert, last_response) = (self.shared.alert.clone(), self.shared.last_response.clone());
+        let response = match &mut self.link {
+            Link::Http2(http2) => send_over_http2(http2, request, alert).left_future(),
+            Link::Frames(frames, http2) => {
+                send_in_frames_if_possible(frames.clone(), http2.clone(), request, alert)
+                    .boxed()
+                    .right_future()
+            }
+        };
         Box::pin(async move {
-            let mut response = response.await.map_err(|mut error| {
-                if alert.is_set() {
-                    return TransportError {
-                        sent: false,
-                        cause: HandshakeError::tls_required().to_string(),
-                    };
-                }
-                let sent = error.take_message().is_none() && !was_refused(error.error());
-                TransportError {
-                    sent,
-                    cause: crate::transport::refusal::root_cause(error.error()),
-                }
-            })?;
+            let mut response = response.await?;
             *last_response.lock().ignore_poison() = Some(Instant::now());
             if let Some(origin) = traced_origin {
                 // The span of an agent names the member that responded.
@@ -303,6 +300,102 @@ impl Connection {
             Ok(response)
         })
     }
+}
+
+/// Starts TLS if the endpoint has it, and then HTTP/2.
+async fn open_http2(
+    socket: Socket,
+    endpoint: &Endpoint,
+    setup: &Setup,
+    alert: &AlertFlag,
+) -> std::io::Result<Http2> {
+    let (socket, acceptance): (Box<dyn Transport>, _) = match endpoint {
+        Endpoint::Tcp(member) if member.tls => {
+            let stream = setup
+                .connector()?
+                .connect(&member.host, NonVectoredSocket(socket))
+                .await?;
+            let (socket, acceptance) = FirstRead::new(stream, Speaks::Tls);
+            (Box::new(socket), Some(acceptance))
+        }
+        Endpoint::Tcp(_) => {
+            let (socket, acceptance) =
+                FirstRead::new(socket, Speaks::Plain([setup.alert.clone(), alert.clone()]));
+            (Box::new(socket), setup.alert.is_set().then_some(acceptance))
+        }
+        Endpoint::Unix(_) => (Box::new(socket), None),
+    };
+    let (socket, windows): (Box<dyn Transport>, _) = match setup.forwards {
+        true => (Box::new(YieldBeforeWrite::new(socket)), Windows::FORWARDED),
+        false => (socket, Windows::OWN),
+    };
+    let http2 = start_http2(socket, windows, !endpoint.is_unix()).await?;
+    if let Some(acceptance) = acceptance {
+        acceptance.wait().await?;
+    }
+    Ok(http2)
+}
+
+async fn start_http2(
+    socket: Box<dyn Transport>,
+    windows: Windows,
+    sends_pings: bool,
+) -> std::io::Result<Http2> {
+    let mut builder = http2::Builder::new(TokioExecutor::new());
+    builder
+        .timer(TokioTimer::new())
+        // A late response to a cancelled call counts as an error, for the lifetime of the connection.
+        .max_local_error_reset_streams(None)
+        .initial_stream_window_size(windows.stream)
+        .initial_connection_window_size(windows.connection);
+    if sends_pings {
+        builder
+            .keep_alive_interval(PING_AFTER)
+            .keep_alive_timeout(PING_TIMEOUT);
+    }
+    let (requests, driver) = builder
+        .handshake(TokioIo::new(socket))
+        .await
+        .map_err(std::io::Error::other)?;
+    // Errors are reported through the calls on the connection.
+    tokio::spawn(driver);
+    Ok(requests)
+}
+
+fn send_over_http2(
+    http2: &mut Http2,
+    request: Request<Body>,
+    alert: AlertFlag,
+) -> impl Future<Output = std::result::Result<Response<Body>, TransportError>> + use<> {
+    http2.try_send_request(request).map(move |result| match result {
+        Ok(response) => Ok(response.map(Body::new)),
+        Err(_) if alert.is_set() => Err(TransportError {
+            sent: false,
+            cause: HandshakeError::tls_required().to_string(),
+        }),
+        Err(mut error) => Err(TransportError {
+            sent: error.take_message().is_none() && !was_refused(error.error()),
+            cause: crate::transport::refusal::root_cause(error.error()),
+        }),
+    })
+}
+
+async fn send_in_frames_if_possible(
+    frames: Arc<Frames>,
+    http2: LateHttp2,
+    request: Request<Body>,
+    alert: AlertFlag,
+) -> std::result::Result<Response<Body>, TransportError> {
+    let row = rpc::row_of(request.uri().path());
+    if row.is_some_and(|row| frames::can_carry(&rpc::RPCS[row]))
+        && let Some(turn) = frames.turn()
+    {
+        return turn.call(request).await;
+    }
+    let mut http2 = http2
+        .await
+        .map_err(|cause| TransportError { sent: false, cause })?;
+    send_over_http2(&mut http2, request, alert).await
 }
 
 /// The client options that apply to each connection.
@@ -330,6 +423,18 @@ impl Setup {
             tls: options.tls.clone(),
             connector: OnceLock::new(),
             alert: AlertFlag::default(),
+        }
+    }
+
+    fn connect(&self, endpoint: &Endpoint) -> impl Future<Output = std::io::Result<Socket>> + use<> {
+        let endpoint = endpoint.clone();
+        let (may_spawn, limit, is_private) = (self.may_spawn, self.connect_timeout, self.is_private);
+        async move {
+            let socket = endpoint.connect(may_spawn, limit).await?;
+            if is_private {
+                socket.check_private()?;
+            }
+            Ok(socket)
         }
     }
 
@@ -392,7 +497,9 @@ mod tests {
             let listener = UnixListener::bind(&path).unwrap();
             let mut setup = Setup::new(&Options::default(), false);
             setup.is_private = false;
-            let connection = Connection::open(&Endpoint::Unix(path), &setup).await.unwrap();
+            let connection = Connection::open(&Endpoint::Unix(path), &setup, Protocols::FramesIfOffered)
+                .await
+                .unwrap();
             let mut server = Server(listener.accept().await.unwrap().0);
             server.0.read_exact(&mut [0; 24]).await.unwrap();
             server.send(SETTINGS, 0, b"").await;

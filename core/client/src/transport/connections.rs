@@ -24,7 +24,7 @@ use crate::settings::options::Options;
 use crate::settings::trust::UntrustedPath;
 use crate::transport::call::{on, request_requiring_leader};
 use crate::transport::connect_mutex::ConnectMutex;
-use crate::transport::connection::{Connection, Setup, jittered};
+use crate::transport::connection::{Connection, Protocols, Setup, jittered};
 use crate::transport::endpoint::Endpoint;
 use crate::transport::interrupt;
 use crate::transport::login::Login;
@@ -160,7 +160,12 @@ impl Connections {
         if let Some(connection) = self.log_in_shared(deadline).await? {
             return Ok(connection);
         }
-        let connection = self.dedicated(deadline).await?;
+        // A pin ends the calls to a wrong server by shutting the connection's socket down.
+        let protocols = match self.cluster {
+            Some(_) => Protocols::Http2,
+            None => Protocols::FramesIfOffered,
+        };
+        let connection = self.connect(deadline, self.autostart.as_ref(), protocols).await?;
         *self.shared.lock().ignore_poison() = Some(connection.clone().without_token());
         Ok(connection)
     }
@@ -261,7 +266,7 @@ impl Connections {
         };
 
         // Opening a connection reads the member list again, this time from the leader itself.
-        let connection = self.open(&leader, deadline).await?;
+        let connection = self.open(&leader, deadline, Protocols::Http2).await?;
         if cluster.leader_to_move_to().as_ref() != Some(&leader) {
             return Err(io::Error::other("it serves many watches, or no longer leads"));
         }
@@ -294,7 +299,8 @@ impl Connections {
     /// Opens an unshared connection to the first endpoint that is reachable before the deadline. The server
     /// has just accepted its token.
     pub async fn dedicated(&self, deadline: Instant) -> Result<Connection> {
-        self.connect(deadline, self.autostart.as_ref()).await
+        self.connect(deadline, self.autostart.as_ref(), Protocols::Http2)
+            .await
     }
 
     /// Keeps an unshared connection whose call has ended for [`Connections::take_spare`], or closes it.
@@ -317,20 +323,25 @@ impl Connections {
 
     /// Like [`Connections::dedicated`], but never starts a server.
     pub async fn dedicated_to_running(&self, deadline: Instant) -> Result<Connection> {
-        self.connect(deadline, None).await
+        self.connect(deadline, None, Protocols::Http2).await
     }
 
-    async fn connect(&self, deadline: Instant, autostart: Option<&Autostart>) -> Result<Connection> {
+    async fn connect(
+        &self,
+        deadline: Instant,
+        autostart: Option<&Autostart>,
+        protocols: Protocols,
+    ) -> Result<Connection> {
         let began = Instant::now();
         let mut backoff = BACKOFF_FIRST;
         loop {
-            let mut last = match self.try_each(deadline).await? {
+            let mut last = match self.try_each(deadline, protocols).await? {
                 Ok(connection) => return Ok(connection),
                 Err(last) => last,
             };
             if let Some(autostart) = autostart {
                 autostart.ensure(deadline).await?;
-                last = match self.try_each(deadline).await? {
+                last = match self.try_each(deadline, protocols).await? {
                     Ok(connection) => return Ok(connection),
                     Err(last) => last,
                 };
@@ -346,14 +357,18 @@ impl Connections {
     }
 
     /// Tries each endpoint once. The outer error is permanent, and the inner one may pass.
-    async fn try_each(&self, deadline: Instant) -> Result<std::result::Result<Connection, LastError>> {
+    async fn try_each(
+        &self,
+        deadline: Instant,
+        protocols: Protocols,
+    ) -> Result<std::result::Result<Connection, LastError>> {
         let mut last = None;
         let mut failed_handshakes = 0;
         let endpoints = self.endpoints();
         let first = self.first_choice(&endpoints);
         for index in first..first + endpoints.len() {
             let endpoint = &endpoints[index % endpoints.len()];
-            let error = match self.open(endpoint, deadline).await {
+            let error = match self.open(endpoint, deadline, protocols).await {
                 Ok(connection) => {
                     self.must_join.iter().try_for_each(join_token::check_joined)?;
                     return Ok(Ok(connection));
@@ -396,12 +411,17 @@ impl Connections {
     }
 
     /// Connects, logs in and checks the cluster. The error of a failed call is wrapped in the I/O error.
-    async fn open(&self, endpoint: &Endpoint, deadline: Instant) -> io::Result<Connection> {
+    async fn open(
+        &self,
+        endpoint: &Endpoint,
+        deadline: Instant,
+        protocols: Protocols,
+    ) -> io::Result<Connection> {
         let timed_out = || io::Error::new(io::ErrorKind::TimedOut, "the connection attempt timed out");
         let began = Instant::now();
         let remaining = deadline.saturating_duration_since(began);
         let limit = remaining.min(self.setup.connect_timeout);
-        let connection = within(limit, Connection::open(endpoint, &self.setup))
+        let connection = within(limit, Connection::open(endpoint, &self.setup, protocols))
             .await
             .ok_or_else(timed_out)??;
         let spent = began.elapsed().min(limit);

@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use std::{fmt, io};
 
+use cfgstore_proto::frames;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
@@ -132,6 +133,19 @@ impl Socket {
             Stream::Unix(stream) => trust::check_private_peer(stream),
             Stream::Tcp(_) => Ok(()),
         }
+    }
+
+    /// Returns whether the server has bound its socket under a name that offers [`frames`].
+    pub fn offers_frames(&self) -> bool {
+        let Stream::Unix(stream) = &self.stream else {
+            return false;
+        };
+        stream.peer_addr().is_ok_and(|address| {
+            let name = address
+                .as_pathname()
+                .map(|path| path.as_os_str().as_encoded_bytes());
+            name.is_some_and(|name| name.ends_with(frames::SOCKET_SUFFIX.as_bytes()))
+        })
     }
 
     pub fn second_fd(&self) -> io::Result<SocketFd> {

@@ -10,6 +10,7 @@ pub(crate) mod refusal;
 pub(crate) mod token;
 pub(crate) mod yielding_socket;
 
+pub(crate) mod frames;
 pub(crate) mod tls;
 
 pub(crate) mod connection;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use cfgstore_http::observe_body;
 use cfgstore_proto::ErrorCode;
 use http_body_util::Full;
-use hyper::body::{Body as HttpBody, Incoming};
+use hyper::body::Body as HttpBody;
 use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::codegen::http::header::{CONNECTION, CONTENT_LENGTH, HOST};
@@ -130,7 +130,7 @@ impl Forwarder {
             }
             if !retry || attempts == 0 {
                 return match response {
-                    Ok(response) => response.map(Body::new),
+                    Ok(response) => response,
                     Err(error) => broken(&connection, &error),
                 };
             }
@@ -266,7 +266,7 @@ impl Drop for StallGuard<'_> {
 
 /// Wraps the body of a stream. If it ends with `Unavailable`, for example because the member has no leader, later
 /// streams go to another member.
-fn guarded(body: Incoming, forwarder: Forwarder, connection: Connection) -> Body {
+fn guarded(body: Body, forwarder: Forwarder, connection: Connection) -> Body {
     Body::new(observe_body(body, move |frame| {
         let unavailable = match frame {
             Some(Ok(frame)) => frame

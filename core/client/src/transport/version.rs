@@ -13,7 +13,6 @@ use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::agent_client::AgentClient;
 use futures_util::future::{BoxFuture, Either, ErrInto};
 use futures_util::{FutureExt, TryFutureExt};
-use hyper::body::Incoming;
 use tonic::body::Body;
 use tonic::codegen::StdError;
 use tonic::codegen::http::{Request, Response};
@@ -85,7 +84,7 @@ async fn server_version(connection: &Connection) -> Result<Option<String>, Statu
 
 /// The generated gRPC clients send their requests through this.
 impl Service<Request<Body>> for Connection {
-    type Response = Response<Incoming>;
+    type Response = Response<Body>;
     type Error = StdError;
     type Future = Either<ErrInto<Sending, StdError>, BoxFuture<'static, Result<Self::Response, StdError>>>;
 

@@ -1,24 +1,24 @@
-//! The fuzzer of the document parsers and of feature flags. It parses each input in the format that `$FORMAT` names,
-//! and checks what must hold for any bytes.
+//! The fuzzer of the document parsers, of feature flags and of frames. It parses each input in the format that `$FORMAT`
+//! names, and checks what must hold for any bytes.
 
 #![no_main]
 
 mod flag;
+mod frames;
 
 use std::sync::LazyLock;
 
 use cfgstore_common::printable_lines;
 use cfgstore_documents::{Budget, Format, MAX_DOCUMENT_BYTES, Value};
 
-/// The format under test. It is `None` for `FORMAT=flag`, which tests feature flags.
-static FORMAT: LazyLock<Option<Format>> = LazyLock::new(|| {
-    let name = std::env::var("FORMAT").expect("$FORMAT is set");
-    (name != "flag").then(|| Format::of_extension(&name).expect("$FORMAT names a format"))
-});
+/// The name of the format under test.
+static FORMAT: LazyLock<String> = LazyLock::new(|| std::env::var("FORMAT").expect("$FORMAT is set"));
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    let Some(format) = *FORMAT else {
-        return flag::check(bytes);
+    let format = match FORMAT.as_str() {
+        "flag" => return flag::check(bytes),
+        "frames" => return frames::check(bytes),
+        name => Format::of_extension(name).expect("$FORMAT names a format"),
     };
     match format.parse_skipping_code(bytes, &mut Budget::default()) {
         Ok((value, _)) => check_exports(&value),

@@ -27,8 +27,8 @@ use crate::net::interruptible::Interruptible;
 use crate::net::request_body::Counted;
 use crate::rpc;
 
-/// Maximum size of a forwarded request: the highest valid `--max-request-bytes` plus the gRPC overhead.
-const MAX_REQUEST_BYTES: usize = (256 << 20) + (512 << 10);
+/// Maximum size of a forwarded request.
+const MAX_REQUEST_BYTES: usize = cfgstore_proto::frames::MAX_MESSAGE_BYTES;
 
 /// Maximum total size of the requests being received or forwarded.
 pub(super) const MAX_PENDING_BYTES: usize = 2 * MAX_REQUEST_BYTES;

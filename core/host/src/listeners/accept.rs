@@ -1,7 +1,8 @@
 //! The listeners for gRPC and HTTP.
 //!
 //! The first bytes of a connection identify its protocol. HTTP/2 connections go to the gRPC server, and
-//! HTTP/1 connections to a separate server. Sharing the port therefore adds no cost to gRPC calls.
+//! HTTP/1 connections to a separate server. Sharing the port therefore adds no cost to gRPC calls. The host's socket
+//! also serves [`frames`], whose calls go to the gRPC server too.
 //!
 //! An HTTP/2 client may cancel any number of calls, and send any number of small messages. Its connection is closed
 //! after 100 empty data frames or 1,024 protocol errors.
@@ -34,7 +35,7 @@ use crate::net::dropped::{DropCause, DroppedConnections};
 use crate::net::per_address::AddressLimits;
 use crate::net::port::Port;
 use crate::net::slots::ConnectionSlots;
-use crate::net::{LINGER, http2};
+use crate::net::{LINGER, frames, http2};
 use crate::role::Role;
 
 /// The frames for an HTTP/2 client that gets no slot: empty SETTINGS, then GOAWAY with REFUSED_STREAM and
@@ -81,31 +82,29 @@ impl Listener for Http {
             {
                 return Ok(vec![Port::bind_ahead(address)?]);
             }
-            let mut socket = vec![ListenAddress::Unix(config.socket_path())];
-            let mut ports = Port::bind_all(match self {
-                Http::Clients => &mut config.listen,
-                Http::HostSocket(_) => &mut socket,
-                Http::WithoutGrpc => &mut config.listen_http,
-                Http::Monitoring => &mut config.listen_metrics,
-            })
-            .await
-            .map_err(|error| match self {
-                Http::WithoutGrpc => error.caused_by("--listen-client-http-urls"),
-                Http::Monitoring => error.caused_by("--listen-metrics-urls"),
-                Http::Clients | Http::HostSocket(_) => error,
-            })?;
-            for port in &mut ports {
-                match self {
-                    Http::HostSocket(rules) => {
-                        if config.admits_all_users {
-                            port.listener.allow_all_users()?;
-                        }
-                        port.listener.admit(rules, &config.data_dir)?;
+            let ports = match self {
+                Http::Clients => Port::bind_all(&mut config.listen).await?,
+                Http::HostSocket(rules) => {
+                    let mut port = Port::bind_host_socket(&config.socket_path()).await?;
+                    if config.admits_all_users {
+                        port.listener.allow_all_users()?;
                     }
-                    Http::Monitoring => port.listener.allow_all_users()?,
-                    Http::Clients | Http::WithoutGrpc => {}
+                    port.listener.admit(rules, &config.data_dir)?;
+                    vec![port]
                 }
-            }
+                Http::WithoutGrpc => {
+                    let ports = Port::bind_all(&mut config.listen_http).await;
+                    ports.map_err(|error| error.caused_by("--listen-client-http-urls"))?
+                }
+                Http::Monitoring => {
+                    let ports = Port::bind_all(&mut config.listen_metrics).await;
+                    let mut ports = ports.map_err(|error| error.caused_by("--listen-metrics-urls"))?;
+                    for port in &mut ports {
+                        port.listener.allow_all_users()?;
+                    }
+                    ports
+                }
+            };
             Ok(ports)
         })
     }
@@ -132,7 +131,7 @@ impl Listener for Http {
     }
 }
 
-/// Serves one connection, or closes it if the socket does not serve its version of HTTP.
+/// Serves one connection, or closes it if the socket does not serve its protocol.
 async fn dispatch(
     mut connection: Connection,
     entrance: Arc<SocketContext>,
@@ -151,9 +150,12 @@ async fn dispatch(
         let opened = opened.inspect_err(|&cause| entrance.dropped.record(cause, from));
         let (mut connection, protocol) = opened.ok()??;
         // Over HTTP/1, the path of each request determines whether it needs a client slot.
-        if protocol == Protocol::Http2 && !slot.wait_for_client_slot().await {
+        if protocol != Protocol::Http1 && !slot.wait_for_client_slot().await {
             entrance.dropped.record(DropCause::ConnectionLimit, from);
-            refuse_http2(&mut connection).await;
+            match protocol {
+                Protocol::Frames => frames::refuse(connection),
+                _ => refuse_http2(&mut connection).await,
+            }
             return None;
         }
         Some((connection, protocol))
@@ -168,7 +170,9 @@ async fn dispatch(
     match (protocol, http2, http1) {
         (Protocol::Http2, true, _) => {
             let connection = match role {
-                Role::Member(member) => connection.batch_writes(member.metrics().traffic.clone()),
+                Role::Member(member) => connection
+                    .count_traffic(member.metrics().traffic.clone())
+                    .batch_writes(),
                 Role::Agent(_) => connection,
             };
             if let Err(error) = http2::serve(
@@ -183,10 +187,21 @@ async fn dispatch(
                 tracing::debug!(%error, "a connection over HTTP/2 ended");
             }
         }
+        (Protocol::Frames, _, _) if entrance.rules.is_some() => {
+            let connection = match role {
+                Role::Member(member) => connection.count_traffic(member.metrics().traffic.clone()),
+                Role::Agent(_) => connection,
+            };
+            let unsent = endpoint.unsent.clone();
+            let serving = frames::serve(connection, endpoint, unsent, role.config(), role.stop());
+            if let Err(error) = Box::pin(serving).await {
+                tracing::debug!(%error, "a connection with frames ended");
+            }
+        }
         (Protocol::Http1, _, Some(service)) => {
             serve_http1(connection, service, head_timeout, role, &entrance.dropped).await;
         }
-        (Protocol::Http2, false, _) | (Protocol::Http1, _, None) => {
+        (Protocol::Http2, false, _) | (Protocol::Http1, _, None) | (Protocol::Frames, _, _) => {
             tracing::debug!(?protocol, "this socket does not serve the client's protocol");
         }
     }

@@ -1,4 +1,4 @@
-//! Admits the requests of HTTP/2 connections, and passes them to the gRPC server or the HTTP endpoints.
+//! Admits the requests that arrive over HTTP/2 or in frames, and passes them to the gRPC server or the HTTP endpoints.
 
 use std::sync::Arc;
 

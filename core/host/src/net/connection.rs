@@ -39,7 +39,7 @@ pub struct Connection {
     filter: Option<Box<Filtered>>,
     /// The write buffer, after [`Connection::batch_writes`].
     outgoing: Option<Outgoing>,
-    /// Byte counters. Set once the client is known to use HTTP/2.
+    /// Byte counters. Set by [`Connection::count_traffic`].
     traffic: Option<Arc<Traffic>>,
     /// Set by [`Connection::track_reads`].
     last_read: Option<LastRead>,
@@ -208,13 +208,17 @@ impl Connection {
         self
     }
 
-    /// Starts to count traffic and to batch writes. For HTTP/2, where many responses are ready at the same
-    /// time.
-    pub(crate) fn batch_writes(mut self, traffic: Arc<Traffic>) -> Connection {
+    /// Starts to count the bytes that are received and sent.
+    pub(crate) fn count_traffic(mut self, traffic: Arc<Traffic>) -> Connection {
+        self.traffic = Some(traffic);
+        self
+    }
+
+    /// Starts to batch writes. For HTTP/2, where many responses are ready at the same time.
+    pub(crate) fn batch_writes(mut self) -> Connection {
         if let Some(writing) = self.socket.writing.take() {
             self.outgoing = Some(Outgoing::spawn(writing));
         }
-        self.traffic = Some(traffic);
         self
     }
 

@@ -19,7 +19,7 @@ use crate::host::rules::Rules;
 use crate::net::connection::Connection;
 use crate::net::local_stream::LocalStream;
 use crate::net::slots::ConnectionSlots;
-use crate::net::socket_file::SocketFile;
+use crate::net::socket_file::{PLAIN_SUFFIX, SocketFile};
 
 /// Access to the socket allows changing the configuration, so only the owner and the group have it.
 const SOCKET_MODE: u32 = 0o660;
@@ -53,6 +53,8 @@ pub(crate) struct UnixSocket {
 #[derive(Clone, Debug)]
 struct Binding {
     path: PathBuf,
+    /// The end of the socket's temporary name.
+    suffix: &'static str,
     mode: u32,
     file: Arc<Mutex<SocketFile>>,
     /// For the host's socket: the rules, and the lock of the data directory.
@@ -71,7 +73,7 @@ impl Binding {
     }
 
     async fn bind_again(&self) -> io::Result<UnixListener> {
-        let (listener, mut file) = SocketFile::bind(&self.path, self.mode).await?;
+        let (listener, mut file) = SocketFile::bind(&self.path, self.suffix, self.mode).await?;
         self.admit(&file).map_err(io::Error::other)?;
         file.publish(&self.path)?;
         *self.file() = file;
@@ -88,21 +90,26 @@ impl Listener {
                 Err(error) => Err(listen_error(address, error)),
             },
             ListenAddress::Unix(path) | ListenAddress::UnixTls(path) => {
-                let (listener, file) = SocketFile::bind(path, SOCKET_MODE)
-                    .await
-                    .map_err(|error| listen_error(address, error))?;
-                Ok(Listener::Unix(UnixSocket {
-                    listener: Some(listener),
-                    binding: Binding {
-                        path: path.clone(),
-                        mode: SOCKET_MODE,
-                        file: Arc::new(Mutex::new(file)),
-                        host: None,
-                    },
-                    rules: None,
-                }))
+                let bound = Listener::bind_unix(path, PLAIN_SUFFIX).await;
+                bound.map_err(|error| listen_error(address, error))
             }
         }
+    }
+
+    /// Binds a unix socket under a temporary name that ends in `suffix`.
+    pub async fn bind_unix(path: &Path, suffix: &'static str) -> io::Result<Listener> {
+        let (listener, file) = SocketFile::bind(path, suffix, SOCKET_MODE).await?;
+        Ok(Listener::Unix(UnixSocket {
+            listener: Some(listener),
+            binding: Binding {
+                path: path.to_owned(),
+                suffix,
+                mode: SOCKET_MODE,
+                file: Arc::new(Mutex::new(file)),
+                host: None,
+            },
+            rules: None,
+        }))
     }
 
     /// The address, with the port that the system chose.

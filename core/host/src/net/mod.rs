@@ -4,11 +4,11 @@
 //!
 //! 1. [`listen`] binds the sockets and accepts connections. Each connection occupies one of the [`slots`],
 //!    whose number depends on the limit on [`open_files`].
-//! 2. The listener applies the limits [`per_address`], starts TLS if the [`port`] serves it, and detects HTTP/1
-//!    or HTTP/2 from the first bytes of the [`connection`]. [`authority`] repairs a header that some gRPC
+//! 2. The listener applies the limits [`per_address`], starts TLS if the [`port`] serves it, and detects HTTP/1,
+//!    HTTP/2 or frames from the first bytes of the [`connection`]. [`authority`] repairs a header that some gRPC
 //!    clients get wrong, and [`header_timeout`] ends connections that stall. [`dropped`] reports those that
 //!    are not served.
-//! 3. [`http2`] runs the streams of a connection.
+//! 3. [`http2`] runs the streams of a connection, or [`frames`] its calls.
 //! 4. [`request_body`] charges the request to a memory [`budget`], and [`caller`] identifies the client.
 //! 5. [`outgoing`] combines the responses of a connection into few system calls.
 
@@ -17,6 +17,7 @@ pub mod budget;
 pub mod caller;
 pub mod connection;
 pub mod dropped;
+pub(crate) mod frames;
 mod header_timeout;
 pub(crate) mod http2;
 pub mod interruptible;

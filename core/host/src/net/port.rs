@@ -1,7 +1,9 @@
 //! A listening socket together with the URL schemes that it serves.
 
 use std::net::SocketAddr;
+use std::path::Path;
 
+use cfgstore_proto::frames;
 use cfgstore_server_base::config::ListenAddress;
 use cfgstore_server_base::start_error::StartError;
 use tokio::net::TcpListener;
@@ -38,6 +40,16 @@ impl Port {
         }
         *urls = ports.iter().flat_map(|port| port.urls.clone()).collect();
         Ok(ports)
+    }
+
+    /// Binds the host's socket, which offers [`frames`] to its clients.
+    pub(crate) async fn bind_host_socket(path: &Path) -> Result<Port, StartError> {
+        let url = ListenAddress::Unix(path.to_owned());
+        let listener = Listener::bind_unix(path, frames::SOCKET_SUFFIX).await;
+        Ok(Port {
+            listener: listener.map_err(|error| listen_error(&url, error))?,
+            urls: vec![url],
+        })
     }
 
     /// Binds a port for TLS, even if no interface has the address yet.

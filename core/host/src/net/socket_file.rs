@@ -1,6 +1,7 @@
 //! The file of a unix socket, which another program can remove or replace at any time.
 //!
-//! A socket is bound under a temporary name, and renamed once the server is ready for clients.
+//! A socket is bound under a temporary name, and renamed once the server is ready for clients. The kernel still
+//! tells each client the temporary name, with which the host's socket offers [frames](cfgstore_proto::frames).
 
 use std::fs::File;
 use std::io;
@@ -11,6 +12,9 @@ use cfgstore_server_base::placed::TrackedFile;
 use cfgstore_server_base::start_error::MAX_SOCKET_PATH_BYTES;
 use rustix::fs::{Mode, OFlags};
 use tokio::net::{UnixListener, UnixStream};
+
+/// The end of a temporary name that offers nothing.
+pub(super) const PLAIN_SUFFIX: &str = "~";
 
 /// The file of a bound socket. Dropping this removes the file, unless its path names another one by then.
 #[derive(Debug)]
@@ -23,10 +27,11 @@ pub(super) struct SocketFile {
 }
 
 impl SocketFile {
-    /// Binds a socket under a temporary name beside `path`. Fails if another process listens on `path`.
-    pub async fn bind(path: &Path, mode: u32) -> io::Result<(UnixListener, SocketFile)> {
+    /// Binds a socket beside `path`, under a temporary name that ends in `suffix` if there is room. Fails if another
+    /// process listens on `path`.
+    pub async fn bind(path: &Path, suffix: &str, mode: u32) -> io::Result<(UnixListener, SocketFile)> {
         check_unused(path).await?;
-        let temporary = temporary_path(path);
+        let temporary = temporary_path(path, suffix);
         // A killed process may have left the temporary file behind.
         match std::fs::remove_file(&temporary) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -94,14 +99,13 @@ async fn check_unused(path: &Path) -> io::Result<()> {
 }
 
 /// Returns a temporary name in the same directory that fits in a socket address whenever `path` does.
-fn temporary_path(path: &Path) -> PathBuf {
+fn temporary_path(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
-    name.push("~");
-    if name.len() <= MAX_SOCKET_PATH_BYTES {
-        name.into()
-    } else {
-        path.with_file_name("~")
-    }
+    name.push(suffix);
+    [name.into(), path.with_file_name(suffix)]
+        .into_iter()
+        .find(|path: &PathBuf| path.as_os_str().len() <= MAX_SOCKET_PATH_BYTES)
+        .unwrap_or_else(|| path.with_file_name(PLAIN_SUFFIX))
 }
 
 #[cfg(test)]
@@ -110,8 +114,14 @@ mod tests {
 
     #[test]
     fn the_temporary_path_always_fits() {
-        let long = PathBuf::from(format!("/{}", "d/".repeat(53)));
-        assert_eq!(temporary_path(Path::new("/d/s")), Path::new("/d/s~"));
-        assert!(temporary_path(&long).as_os_str().len() <= MAX_SOCKET_PATH_BYTES);
+        let deep = PathBuf::from("/d".repeat(46));
+        for (path, expected) in [
+            (PathBuf::from("/d/s"), PathBuf::from("/d/s~frames")),
+            (deep.join("cfgstore.sock"), deep.join("~frames")),
+            (deep.join("twelve-bytes/s"), deep.join("twelve-bytes/~")),
+        ] {
+            assert_eq!(temporary_path(&path, "~frames"), expected);
+            assert!(expected.as_os_str().len() <= MAX_SOCKET_PATH_BYTES);
+        }
     }
 }

@@ -1,10 +1,11 @@
-//! Calls every RPC and every JSON path with every kind of caller, on a member and through an agent.
+//! Calls every RPC and every JSON path with every kind of caller, on a member and through an agent, over gRPC and in
+//! frames.
 
 use std::collections::hash_map::{Entry, HashMap};
 use std::path::Path;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
-use cfgstore_proto::rpc;
+use cfgstore_proto::{frames, rpc};
 use cfgstore_server::TokenKind;
 use futures_util::{StreamExt, stream};
 use http_body_util::{BodyExt, StreamBody};
@@ -241,7 +242,7 @@ async fn with_simple_tokens() {
         .with("token", &ended)
         .ok("Auth/UserChangePassword", change)
         .await;
-    run(&server, None, &anonymous, "sHJkwmOqpLXbTcGa.7", &ended).await;
+    run(&server, None, None, &anonymous, "sHJkwmOqpLXbTcGa.7", &ended).await;
 }
 
 #[tokio::test]
@@ -249,7 +250,46 @@ async fn through_an_agent() {
     let (server, anonymous) = start(|_| {}).await;
     let host = start_agent(&server, "b", &[]).await;
     let socket = Some(host.agent().socket());
-    run(&server, socket, &anonymous, "sHJkwmOqpLXbTcGa.7", "not a token").await;
+    run(
+        &server,
+        socket,
+        None,
+        &anonymous,
+        "sHJkwmOqpLXbTcGa.7",
+        "not a token",
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn in_frames() {
+    let (server, anonymous) = start(|_| {}).await;
+    let socket = Some(server.server.socket());
+    run(
+        &server,
+        None,
+        socket,
+        &anonymous,
+        "sHJkwmOqpLXbTcGa.7",
+        "not a token",
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn in_frames_through_an_agent() {
+    let (server, anonymous) = start(|_| {}).await;
+    let host = start_agent(&server, "b", &[]).await;
+    let socket = Some(host.agent().socket());
+    run(
+        &server,
+        socket,
+        socket,
+        &anonymous,
+        "sHJkwmOqpLXbTcGa.7",
+        "not a token",
+    )
+    .await;
 }
 
 #[tokio::test]
@@ -265,7 +305,7 @@ async fn with_json_web_tokens() {
         root_jwt("other", "'revision':999"),
         root_jwt("key", "'revision':999,'exp':1"),
     );
-    run(&server, None, &anonymous, &forged, &expired).await;
+    run(&server, None, None, &anonymous, &forged, &expired).await;
 
     // Root got its password at revision 2. As in etcd, an outdated token still permits administration.
     for (revision, read, list) in [
@@ -292,8 +332,16 @@ fn root_jwt(key: &str, claims: &str) -> String {
     format!("{message}.{}", BASE64.encode(tag))
 }
 
-/// Makes the calls at `server`, or at the socket of an `agent` whose user is `b`.
-async fn run(server: &TestServer, agent: Option<&Path>, anonymous: &Session, bad: &str, expired: &str) {
+/// Makes the calls at `server`, or at the socket of an `agent` whose user is `b`. Frames at the socket
+/// `frames_at` replace gRPC for all calls that they can carry.
+async fn run(
+    server: &TestServer,
+    agent: Option<&Path>,
+    frames_at: Option<&Path>,
+    anonymous: &Session,
+    bad: &str,
+    expired: &str,
+) {
     let grpc = match agent {
         Some(socket) => Session::new(connect_socket(socket).await),
         None => anonymous.clone(),
@@ -304,10 +352,12 @@ async fn run(server: &TestServer, agent: Option<&Path>, anonymous: &Session, bad
     let mut tokens = HashMap::new();
     for &(name, request, [no_token, invalid, b, a], admitted) in ROWS {
         // A host's socket serves these itself. tests/features/discovery/test_registry.py checks their permissions there.
-        if agent.is_some() && (admitted == NOT_LOCAL || name.starts_with("Enrollment/")) {
+        if agent.or(frames_at).is_some() && (admitted == NOT_LOCAL || name.starts_with("Enrollment/")) {
             continue;
         }
         let rpc = rpc::RPCS.iter().find(|rpc| is_named(rpc.path, name)).expect(name);
+        let frames_at = frames_at.filter(|_| frames::can_carry(rpc));
+        let grpc = frames_at.map_or_else(|| grpc.clone(), |socket| grpc.in_frames(socket));
         for json_path in rpc.json_paths().iter().map(Some).chain([None]) {
             for (caller, refusal) in [
                 ("none", if agent.is_some() { b } else { no_token }),
@@ -317,6 +367,10 @@ async fn run(server: &TestServer, agent: Option<&Path>, anonymous: &Session, bad
                 ("a", a),
                 ("root", None),
             ] {
+                // At a member's socket, this process is the owner, who needs no token.
+                if caller == "none" && agent.is_none() && frames_at.is_some() && json_path.is_none() {
+                    continue;
+                }
                 let token = match caller {
                     "none" => None,
                     "bad" => Some(bad.to_owned()),

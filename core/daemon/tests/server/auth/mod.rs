@@ -4,6 +4,7 @@ mod administration;
 mod audit;
 mod certificates;
 mod change_sets;
+mod frames;
 mod gateway;
 mod lagging;
 mod matrix;

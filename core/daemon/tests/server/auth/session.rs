@@ -1,5 +1,6 @@
 //! A client that can call any RPC by its name, and a server with users.
 
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -16,6 +17,7 @@ use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
 
+use super::frames;
 use crate::common::{TestServer, soon};
 use crate::http_client::authority;
 use crate::members::{Host, Proxy};
@@ -94,6 +96,8 @@ pub async fn start_agent(server: &TestServer, user: &str, local_access: &[&str])
 #[derive(Clone)]
 pub struct Session {
     channel: Channel,
+    /// The socket at which calls are made in frames, instead of on the channel.
+    frames: Option<PathBuf>,
     metadata: MetadataMap,
 }
 
@@ -101,6 +105,7 @@ impl Session {
     pub fn new(channel: Channel) -> Session {
         Session {
             channel,
+            frames: None,
             metadata: MetadataMap::new(),
         }
     }
@@ -134,6 +139,13 @@ impl Session {
         let mut session = self.clone();
         session.metadata.insert(name, value.parse().unwrap());
         session
+    }
+
+    pub fn in_frames(&self, socket: &Path) -> Session {
+        Session {
+            frames: Some(socket.to_owned()),
+            ..self.clone()
+        }
     }
 
     pub async fn token(&self, user: &str) -> String {
@@ -179,9 +191,15 @@ impl Session {
         });
         let mut request = Request::new(messages.flatten().chain(rest));
         *request.metadata_mut() = self.metadata.clone();
-        let mut grpc = Grpc::new(self.channel.clone());
-        grpc.ready().await.unwrap();
-        let response = soon(grpc.streaming(request, path.parse().unwrap(), Dynamic(method.output()))).await?;
+        let (path, codec) = (path.parse().unwrap(), Dynamic(method.output()));
+        let response = if let Some(socket) = self.frames.clone() {
+            let channel = tower::service_fn(move |request| Box::pin(frames::call(socket.clone(), request)));
+            soon(Grpc::new(channel).streaming(request, path, codec)).await?
+        } else {
+            let mut grpc = Grpc::new(self.channel.clone());
+            grpc.ready().await.unwrap();
+            soon(grpc.streaming(request, path, codec)).await?
+        };
         Ok(Responses(response.into_inner()))
     }
 

@@ -31,9 +31,11 @@ const MAX_HEADER_FRAMES: usize = 8;
 /// The client's protocol, detected from the first bytes of its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
-    /// Anything that does not start with the HTTP/2 preface.
+    /// Anything that does not start with the preface of another protocol.
     Http1,
     Http2,
+    /// See [`cfgstore_proto::frames`].
+    Frames,
 }
 
 /// Inspects the incoming bytes of one connection and repairs invalid authorities.
@@ -101,6 +103,9 @@ impl Filter {
     fn check_preface(&mut self, out: &mut Vec<u8>) {
         if self.buffered == PREFACE {
             self.protocol = Some(Protocol::Http2);
+        } else if self.buffered.starts_with(&[cfgstore_proto::frames::PREFACE]) {
+            self.protocol = Some(Protocol::Frames);
+            self.done = true;
         } else if !PREFACE.starts_with(&self.buffered) {
             self.protocol = Some(Protocol::Http1);
             self.done = true;

@@ -37,8 +37,7 @@ pub(super) use keepalive::LastRead;
 pub(super) use pace::ReadLimiter;
 pub(crate) use send::PIECE_BYTES;
 use streams::{Serving, Streams};
-use unsent::Unsent;
-pub(crate) use unsent::UnsentBytes;
+pub(crate) use unsent::{Unsent, UnsentBytes};
 
 /// The flow control window of each stream.
 const WINDOW_BYTES: u32 = 1 << 20;

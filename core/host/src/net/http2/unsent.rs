@@ -23,14 +23,14 @@ const GRACE_SHARE: u32 = 6;
 const OVERLOAD_FACTOR: usize = 4;
 
 /// Resolves to `true` when `h2` has written or discarded some data, or to `false` if its stream must be reset.
-pub(super) type Leaving<'a> = BoxFuture<'a, bool>;
+pub(crate) type Leaving<'a> = BoxFuture<'a, bool>;
 
 /// The size of the unsent data of several connections.
 #[derive(Debug, Default)]
 pub(crate) struct UnsentBytes(AtomicUsize);
 
 /// The unsent data of one connection.
-pub(super) struct Unsent {
+pub(crate) struct Unsent {
     counters: Arc<Counters>,
     max_total_bytes: usize,
     idle_timeout: Duration,
