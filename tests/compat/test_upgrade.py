@@ -267,6 +267,33 @@ def test_a_restore_is_refused_while_a_member_of_the_last_release_runs(world, old
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("old_part", ["member", "cfgctl"])
+def test_the_status_keeps_its_verdict_between_the_versions(world, old_build, old_part):
+    site = Site(world, build=old_build if old_part == "member" else world.build).linked()
+    site.host.build = old_build if old_part == "cfgctl" else world.build
+    site.write("../ini/cfgstore.ini", f"extension={old_build}/cfgstore.so\ncfgstore.timeout=60\ncfgstore.autostart=0\n")
+    site.write("artisan", WORKER)
+    request = fpm.send(site.pool(build=old_build).address, site.write("held.php", HELD_PAGE))
+    eventually((site.dir / "held").exists)
+    worker = start(site, "php artisan queue:work")
+    until_current(site.host)
+
+    write = "put", f"/{ENV}/env/HOST", '"db2"', "--wait"
+    site.host.ctl(*write[:-1])
+    assert worker.wait(PATIENCE_SECS) == 0
+    until_found(site.host, "old_values", "worker_left")
+    start(site, "php artisan queue:work")
+    until_found(site.host, "old_values")
+    if old_part == "member":
+        waited = site.host.try_ctl(*write, "--wait-timeout=3")
+        assert waited.returncode == 8 and "a request" in waited.stderr, waited.stderr
+    (site.dir / "held").unlink()
+    fpm.receive(request)
+    site.host.ctl(*write, f"--wait-timeout={PATIENCE_SECS}")
+    until_current(site.host)
+
+
+@pytest.mark.long
 def test_a_loaded_extension_of_the_last_release_is_waited_for_and_outlasts_an_outage(world, old_build):
     site = Site(world).linked()
     site.write("../ini/cfgstore.ini", f"extension={old_build}/cfgstore.so\ncfgstore.timeout=60\ncfgstore.autostart=0\n")

@@ -11,7 +11,6 @@ use std::time::Duration;
 use cfgstore_client::environment::Name;
 use cfgstore_links::Role;
 use cfgstore_links::frameworks::codeigniter;
-use cfgstore_os::service_links;
 use cfgstore_proto::cfgstore::v1::UsageFinding;
 
 use crate::container_variables::conflict_advice;
@@ -215,8 +214,8 @@ fn describe_missing_worker(remark: &Remark, name: &str, ago: &str) -> (String, &
     };
     if remark.has_failed {
         return (
-            format!("{name}{more} ended soon after its start {ago}, and no successor works"),
-            "read its log, and correct the value. Then start it, if its supervisor has given up",
+            format!("{name}{more} failed soon after its start {ago}, and no successor works"),
+            "read its log, and correct the value. A worker whose process still runs then tries again by itself, so start only one that has ended",
         );
     }
 
@@ -314,11 +313,14 @@ fn laggard_message(laggard: &Laggard) -> String {
             };
             if name.is_empty() {
                 format!(
-                    "the host serves all its values{revision}, because the restored store does not give it the environment or its secrets"
+                    "the host serves all its values{revision}, because the restored store does not give the environment or its secrets to the host, or to one of its access rules"
                 )
             } else {
                 format!("the host serves its values{revision} instead of the restored backup's, for {name}")
             }
+        }
+        Cause::Starting if laggard.count > 0 => {
+            format!("{who} has restarted, and has not reached its queue yet")
         }
         Cause::Starting => "its worker is starting".into(),
         Cause::Paused => format!("{who} is paused, and has old values"),
@@ -360,14 +362,10 @@ fn laggard_next_step(environment: &Name, laggard: &Laggard) -> String {
     let role = Role::from_number(laggard.role);
 
     let next_step: &str = match laggard.cause() {
-        Cause::OldValues | Cause::Unrecorded => role.next_step(),
+        Cause::OldValues | Cause::Unrecorded => &role.next_step(),
         Cause::OwnSecret => {
             "restart its parent if that began before the link. Otherwise remove the variable from its unit, shell or container, and restart it"
         }
-        Cause::OwnVariables if laggard.has_service_link => &format!(
-            "Kubernetes sets variables for each Service, so {}. If the manifest sets one of them too, remove it there",
-            service_links::ADVICE
-        ),
         Cause::OwnVariables => &conflict_advice("NAME"),
         Cause::Edited => {
             let (_, file) = laggard.name.split_once(" in ").unwrap_or(("", "FILE"));
@@ -375,10 +373,11 @@ fn laggard_next_step(environment: &Name, laggard: &Laggard) -> String {
         }
         Cause::OldSettings => "restart the container",
         Cause::Displaced if laggard.name.is_empty() => &format!(
-            "run `sudo cfgctl env grant {environment} --host NAME`, or `sudo cfgctl env unlock` if the master key is missing. Then, {}",
+            "run `sudo cfgctl env grant {environment} --host NAME`, or `sudo cfgctl env unlock` if the master key is missing, or give the rule's roles their permissions and grants again. Then, {}",
             displaced_advice(environment.as_str())
         ),
         Cause::Displaced => &displaced_advice(environment.as_str()),
+        Cause::Starting if laggard.count > 0 => "if this lasts, read its log, and check the changed values",
         Cause::Starting => "if this lasts, read the container's log",
         Cause::Paused if role == Role::Horizon => "it restarts after `php artisan horizon:continue`",
         Cause::Paused => "it restarts once SIGCONT continues it",

@@ -304,7 +304,19 @@ impl Role {
     }
 
     /// Tells the user how such a process gets new values.
-    pub fn next_step(self) -> &'static str {
+    pub fn next_step(self) -> String {
+        let step = self.usual_step();
+        if !self.is_queue_worker() || self.picks_up_changes() {
+            return step.into();
+        }
+        // The frameworks' own commands only end a worker.
+        format!(
+            "restart it with whatever started it, such as `supervisorctl restart NAME` or `systemctl restart NAME`. Only if \
+             that starts it again after every exit, as with autorestart=true or Restart=always, you can instead {step}"
+        )
+    }
+
+    fn usual_step(self) -> &'static str {
         match self {
             Role::Command | Role::EnvRun => "restart it, or wait until it ends",
             Role::WatchedRun => "wait; --watch restarts it",

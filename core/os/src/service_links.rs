@@ -3,9 +3,6 @@
 //!
 //! Nobody has asked for these, so unlike a process's other variables, they do not outrank a stored one.
 
-/// The advice for a pod of version 0.6, in which such a variable still outranks a stored one.
-pub const ADVICE: &str = "set `enableServiceLinks: false` in the pod's spec";
-
 /// Returns whether Kubernetes has set the variable `name` for a Service. `get_variable` looks up a variable of the
 /// process.
 pub fn is_service_variable(name: &str, get_variable: impl Fn(&str) -> Option<String>) -> bool {

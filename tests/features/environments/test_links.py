@@ -23,11 +23,11 @@ SHOW = """<?php foreach (explode(',', $_GET['names'] ?? 'URL') as $name) {
 class Site:
     """A store with an environment, and a directory that is not linked yet."""
 
-    def __init__(self, world):
+    def __init__(self, world, **options):
         self.world, self.dir, self.links = world, world.dir / "shop", world.dir / "links"
         self.write("../ini/cfgstore.ini", f"extension={harness.BUILD}/cfgstore.so\ncfgstore.timeout=60\n")
         variables = {"CFGSTORE_LINKS": str(self.links), "PHP_INI_SCAN_DIR": extensions.scan_path(world)}
-        self.host = world.host("store", variables=variables).start()
+        self.host = world.host("store", variables=variables, **options).start()
         self.host.ctl("env", "create", ENV)
         self.set("APP_ENV=prod", "HOST=db1", f"DB_PASSWORD={PASSWORD}", "URL=${HOST}/${DB_PASSWORD}")
         self.page = self.write("public/index.php")

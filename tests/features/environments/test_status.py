@@ -83,12 +83,24 @@ def test_each_kind_of_process_gets_the_step_that_works(site):
     site.set("DB_PASSWORD=second")
     text = until_found(site.host, *["old_values"] * len(steps))
     assert PASSWORD not in text
+    assert text.count("restart it with whatever started it") == 3
     for process, step in started.items():
         assert any(f"(process {process.pid})" in it and step in it for it in text.splitlines()), step
         assert process.poll() is None
         kill_group(process)
     until_current(site.host)
     assert watched.log().count("ready") == 2
+
+
+def test_the_json_has_the_members_of_the_manual(site):
+    start(site, "php daemon.php")
+    site.set("DB_PASSWORD=second")
+    until_found(site.host, "old_values")
+    status = json.loads(site.host.try_ctl("env", "status", ENV, "--json").stdout)
+    (host,) = status.pop("hosts")
+    assert status == {"environment": ENV, "current": False, "complete": True, "warnings": []}
+    assert set(host) == set("name container data_dir state current_processes findings warnings requests".split())
+    assert set(host["findings"][0]) == {"state", "cause", "message", "next_step", "processes"}
 
 
 def test_unlink_names_the_processes_that_keep_the_stored_values(site):

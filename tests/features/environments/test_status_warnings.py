@@ -89,6 +89,25 @@ def test_a_write_waits_for_workers_and_only_names_what_needs_a_person(site):
     assert site.host.try_ctl("env", "status", ENV, "--wait", "--wait-timeout=1").returncode == 8
 
 
+def test_the_writer_of_one_variable_waits_for_workers_without_seeing_them(site):
+    key, user = f"/{ENV}/env/HOST", "--user=clerk:clerk-password"
+    site.host.flags.append("--bcrypt-cost=4")
+    site.host.restart().enable_auth({"clerk": {key: "readwrite"}})
+    worker = start(site, "php artisan queue:work")
+    worker.send_signal(signal.SIGSTOP)
+
+    def names_only_the_cause():
+        waited = site.host.try_ctl(user, "put", key, '"db2"', "--wait", "--wait-timeout=1")
+        assert waited.returncode == 8 and "queue:work" not in waited.stderr, waited.stderr
+        return "with the cause old_values" in waited.stderr
+
+    eventually(names_only_the_cause)
+    worker.send_signal(signal.SIGCONT)
+    site.host.ctl(user, "put", key, '"db2"', "--wait", WAIT_TIMEOUT)
+    eventually(lambda: worker.log().count("ready") == 2)
+    assert site.host.try_ctl(user, "env", "status", ENV).returncode == 5
+
+
 def test_a_worker_that_a_deployment_stops_is_not_missed(site):
     worker = start(site, "php artisan queue:work")
     worker.terminate()

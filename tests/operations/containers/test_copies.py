@@ -122,7 +122,8 @@ def test_the_status_names_the_secrets_that_have_changed_since_the_last_export(wo
 
     def findings():
         status = json.loads(member.try_ctl("env", "status", "shop/prod", "--json").stdout)
-        return "".join(f"{it['cause']}: {it['message']}" for it in status["findings"])
+        assert not (status["warnings"] and status["current"])
+        return "".join(f"{it['cause']}: {it['message']}" for it in status["warnings"])
 
     member.ctl("env", "set", "shop/prod", "DB_PASSWORD=exported", "OLD_TOKEN=made-up")
     assert not findings()

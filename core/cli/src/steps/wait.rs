@@ -7,8 +7,9 @@
 mod deadline;
 pub mod environment;
 mod hosts;
+mod last_release;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cfgstore_client::environment::Name;
@@ -31,7 +32,8 @@ const MAX_WARNINGS: usize = 10;
 pub struct Waiter<'a> {
     client: &'a Client,
     fleet: Fleet,
-    environments: BTreeSet<Name>,
+    /// Each written environment, with one of its written keys.
+    environments: BTreeMap<Name, Vec<u8>>,
     timeout: Duration,
     lost_after: Duration,
 }
@@ -73,9 +75,9 @@ impl<'a> Waiter<'a> {
         if !arguments.wait {
             return Ok(None);
         }
-        let environment_of = |key: &[u8]| Some(Name::of_key(key)?.0);
+        let environment_of = |key: &[u8]| Some((Name::of_key(key)?.0, key.to_vec()));
         let environments =
-            BTreeSet::from_iter(keys.into_iter().filter_map(|key| environment_of(key.as_ref())));
+            BTreeMap::from_iter(keys.into_iter().filter_map(|key| environment_of(key.as_ref())));
         let fleet = discover_hosts(client, range).await;
         Ok(Some(Waiter {
             client,
@@ -105,7 +107,7 @@ impl<'a> Waiter<'a> {
         let mut reasons = hosts.reasons();
         let mut remainder = Remainder::default();
         if reasons.is_empty() {
-            remainder = self.wait_for_processes(&mut deadline, output).await;
+            remainder = self.wait_for_processes(revision, &mut deadline, output).await;
             reasons.append(&mut remainder.reasons);
         }
 
@@ -145,12 +147,18 @@ impl<'a> Waiter<'a> {
         Ok(printed?)
     }
 
-    async fn wait_for_processes(&self, deadline: &mut Deadline, output: &mut Output) -> Remainder {
+    async fn wait_for_processes(
+        &self,
+        revision: i64,
+        deadline: &mut Deadline,
+        output: &mut Output,
+    ) -> Remainder {
         let mut remainder = Remainder::default();
-        for name in &self.environments {
+        for (name, written_key) in &self.environments {
             let wait = EnvironmentWait {
                 client: self.client,
                 name,
+                written_key,
                 demand: Demand::WhatFollows,
                 lost_after_secs: self.lost_after.as_secs(),
             };
@@ -169,10 +177,19 @@ impl<'a> Waiter<'a> {
                 }
                 // The key only looks like that of a variable.
                 Err(error) if error.kind == ErrorKind::NotFound => {}
-                Err(error) if error.kind == ErrorKind::Denied => remainder.reasons.push(format!(
-                    "only somebody who may change all variables of {name} can wait for its requests and workers"
-                )),
-                Err(error) => remainder.reasons.push(format!("the processes of {name} are unknown: {error}")),
+                // If the caller may still write its keys, the refusal comes from a member of the last release.
+                Err(error)
+                    if error.kind == ErrorKind::Denied
+                        && self.fleet.check(revision).await.gaps.is_empty() =>
+                {
+                    output.warn(&format!(
+                        "warning: not waiting for the requests and workers of {name}, which a member of version 0.6.0 \
+                         shows only to somebody who may change all variables"
+                    ));
+                }
+                Err(error) => remainder
+                    .reasons
+                    .push(format!("the processes of {name} are unknown: {error}")),
             }
         }
         remainder

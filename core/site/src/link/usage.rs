@@ -129,27 +129,10 @@ fn unmatchable_values_id(name: &Name) -> ValuesId {
 }
 
 fn describe_all(name: &Name, laggards: &[Laggard]) -> Vec<UsageFinding> {
-    let describe = |laggard: &Laggard| {
-        let mut finding = describe_laggard(name, laggard);
-        let role = Role::from_number(laggard.role);
-        if matches!(laggard.cause(), Cause::Unrecorded | Cause::OldValues)
-            && role.is_queue_worker()
-            && !role.picks_up_changes()
-        {
-            finding.next_step = restart_worker_advice(role);
-        }
-        finding
-    };
-    laggards.iter().map(describe).collect()
-}
-
-/// Says how to restart a queue worker that does not do so by itself. The frameworks' own commands only end it.
-fn restart_worker_advice(role: Role) -> String {
-    format!(
-        "restart it with whatever started it, such as `supervisorctl restart NAME` or `systemctl restart NAME`. Only if \
-         that starts it again after every exit, as with autorestart=true or Restart=always, you can instead {}",
-        role.next_step()
-    )
+    laggards
+        .iter()
+        .map(|laggard| describe_laggard(name, laggard))
+        .collect()
 }
 
 fn time_since_modified(path: &Path) -> Option<Duration> {

@@ -5,7 +5,7 @@
 //! `--wait` asks again until all are current.
 //!
 //! A host is *current* if all of its processes have the stored values. A *finding* keeps it from being current. A
-//! *warning* does not, and is never about a value that is known to be wrong.
+//! host's *warning* does not, and is never about a value that is known to be wrong.
 
 use std::time::{Duration, Instant};
 
@@ -57,6 +57,7 @@ pub async fn run(connection: &Connection, arguments: &Status, output: &mut Outpu
     let wait = EnvironmentWait {
         client: &client,
         name,
+        written_key: &[],
         demand,
         lost_after_secs: arguments.lost_after.unwrap_or(0),
     };
@@ -115,8 +116,8 @@ async fn examine_local_host(
 
     let servers = HostServers::find(Some(options), timeout);
     let read = |source: &mut Source| {
-        let (variables, _) = source.environment(name).ok()?;
-        let editable = variables.editable();
+        let (variables, copy) = source.environment(name).ok()?;
+        let editable = copy.editable(&variables);
         Some((variables.resolve(|_, _| None).ok()?, editable))
     };
     let variables = with_host_copy(options.clone(), read).flatten();
@@ -231,12 +232,12 @@ fn print_status(
             "current": is_current,
             "complete": status.incomplete.is_empty(),
             "hosts": Value::from_iter(status.hosts.iter().map(host_json)),
-            "findings": findings_json(&status.findings),
+            "warnings": findings_json(&status.warnings),
         }))?);
     }
 
     output.table("", host_rows(&status.hosts))?;
-    for finding in &status.findings {
+    for finding in &status.warnings {
         output.line(&format!(
             "outdated: {}\n  next: {}",
             finding.message, finding.next_step

@@ -14,7 +14,7 @@ use cfgstore_join::pb::{EnvironmentOnHost, EnvironmentStatus, EnvironmentStatusR
 use cfgstore_link_values::wording::{CURRENT, LOST};
 use serde_json::{Value, json};
 
-use super::{Deadline, MAX_WARNINGS};
+use super::{Deadline, MAX_WARNINGS, last_release};
 use crate::failure::is_outage;
 use crate::output::Output;
 use crate::steps::hosts::escape_cell;
@@ -36,6 +36,8 @@ pub enum Demand {
 pub struct EnvironmentWait<'a> {
     pub client: &'a Client,
     pub name: &'a Name,
+    /// A key that the caller has written, which lets it wait without the permission for all variables. It may be empty.
+    pub written_key: &'a [u8],
     pub demand: Demand,
     /// With 0, no host is ever lost.
     pub lost_after_secs: u64,
@@ -82,8 +84,10 @@ impl EnvironmentWait<'_> {
         mut amend: impl AsyncFnMut(&mut EnvironmentStatus),
     ) -> Result<Verdict, Error> {
         let request = EnvironmentStatusRequest {
+            only_is_held: false,
             environment: self.name.to_string(),
             lost_after_secs: self.lost_after_secs,
+            written_key: self.written_key.to_vec().into(),
         };
         let began = Instant::now();
         let mut has_printed_progress = output.is_json();
@@ -98,6 +102,7 @@ impl EnvironmentWait<'_> {
                     return Err(error);
                 }
             };
+            last_release::translate(&mut status);
             amend(&mut status).await;
 
             let obstacle = self.find_obstacle(&status, waited);
@@ -135,7 +140,7 @@ impl EnvironmentWait<'_> {
         if !list.is_empty() {
             return Some(Obstacle::Hosts { list });
         }
-        if let Some(finding) = status.findings.iter().find(|finding| self.counts(finding)) {
+        if let Some(finding) = status.warnings.iter().find(|finding| self.counts(finding)) {
             let message = finding.message.clone();
             return Some(Obstacle::Elsewhere { message });
         }
@@ -166,7 +171,7 @@ pub fn holdouts(status: &EnvironmentStatus) -> Vec<Holdout> {
             finding: finding.clone(),
         }));
     }
-    all.extend(status.findings.iter().map(|finding| Holdout {
+    all.extend(status.warnings.iter().map(|finding| Holdout {
         host: None,
         finding: finding.clone(),
     }));

@@ -18,7 +18,7 @@ use cfgstore_host::grpc::unread::bounded;
 use cfgstore_host::grpc::{Reply, Request};
 use cfgstore_join::{HOST_USER_PREFIX, now, pb};
 use cfgstore_link_values::wording::{
-    LOST, describe_ended_container, describe_laggard, describe_remark, is_warning, state_of_host,
+    DISPLACED, LOST, describe_ended_container, describe_laggard, describe_remark, is_warning, state_of_host,
 };
 use cfgstore_link_values::{Cause, EnvironmentTag, Fingerprint, RemarkKind, ValuesId, new_laggard};
 use cfgstore_os::Machine;
@@ -41,7 +41,8 @@ const MAX_RESTART_DELAY: Duration = Duration::from_secs(360);
 /// A host could report thousands of findings, and each becomes two sentences.
 const MAX_FINDINGS_PER_HOST: usize = 20;
 
-/// Handles the call. The caller needs the permission to write the environment's variables, even if they are read-only for it.
+/// Handles the call. The caller needs the permission to write the environment's variables, even if they are read-only
+/// for it. A caller who waits for its write of one variable needs only that permission, and then gets no details.
 pub(super) async fn environment_status(
     ctx: &Arc<Context>,
     hosts: &Arc<Hosts>,
@@ -54,14 +55,27 @@ pub(super) async fn environment_status(
     // The folder's own key holds the environment's declaration, so the variables begin just after it.
     let first_key = name.key("\0").into_bytes();
     let range_end = prefix_range_end(name.folder().as_bytes());
+    let mut hides_details = false;
     let state = ctx
         .read(&call.caller, |access| {
-            access.check_write_permission(KeyRange::new(&first_key, &range_end))
+            if request.only_is_held {
+                return access.check_read(KeyRange::new(&first_key, &range_end));
+            }
+            let on_all = access.check_write_permission(KeyRange::new(&first_key, &range_end));
+            hides_details = on_all.is_err() && request.written_key.starts_with(name.folder().as_bytes());
+            if hides_details {
+                access.check_write_permission(KeyRange::Single(&request.written_key))
+            } else {
+                on_all
+            }
         })
         .await?;
     check_declared(&state, &name)?;
 
-    let absent = find_absent_members(ctx, &hosts.latest_reports(Instant::now())).await;
+    let mut absent = Vec::new();
+    if !request.only_is_held {
+        absent = find_absent_members(ctx, &hosts.latest_reports(Instant::now())).await;
+    }
     let worker_ctx = ctx.clone();
     let hosts = hosts.clone();
     let build_status = move || {
@@ -76,10 +90,35 @@ pub(super) async fn environment_status(
             state: &state,
             name,
         };
+        let mut status = query.build_status(&worker_ctx, &hosts, absent);
+        if hides_details {
+            hide_details(&mut status, &query.name);
+        }
+        if request.only_is_held {
+            let mut findings = status.hosts.iter().flat_map(|host| &host.findings);
+            let is_held = findings.any(|finding| finding.cause == DISPLACED);
+            status = pb::EnvironmentStatus {
+                is_held,
+                ..Default::default()
+            };
+        }
         let is_read = true;
-        bounded(query.build_status(&worker_ctx, &hosts, absent), is_read)
+        bounded(status, is_read)
     };
     ctx.short_work.run(build_status).await?
+}
+
+/// Removes the names of processes, files and variables, and keeps what a wait needs.
+fn hide_details(status: &mut pb::EnvironmentStatus, name: &Name) {
+    let mut findings = Vec::from_iter(&mut status.warnings);
+    for host in &mut status.hosts {
+        host.warnings.clear();
+        host.requests.clear();
+        findings.extend(&mut host.findings);
+    }
+    for finding in findings {
+        wording::word_without_details(finding, name);
+    }
 }
 
 pub(super) fn parse_name(environment: &str) -> Result<Name, Status> {
@@ -194,7 +233,8 @@ impl EnvironmentQuery<'_> {
             incomplete: incompleteness_reason(has_overflowed, hosts.have_agents_had_time_to_report(began))
                 .into(),
             is_restored: !self.state.ancestors().is_empty(),
-            findings: self.outdated_copy_finding().into_iter().collect(),
+            marks_transient: true,
+            warnings: self.outdated_copy_finding().into_iter().collect(),
             ..Default::default()
         };
 

@@ -75,7 +75,7 @@ export async function loadHosts({ environment, keys, revision }: Subject, signal
     else if (known && isCurrent(known)) Object.assign(known, { state: reader.state, findings: reader.findings });
   }
   // A container can start from an exported copy, so an outdated one counts as a host.
-  if (linked.findings.length)
-    hosts.push({ name: "exported copy", container: "", data_dir: "", state: "outdated", findings: linked.findings, warnings: [], requests: [] });
+  if (linked.warnings.length)
+    hosts.push({ name: "exported copy", container: "", data_dir: "", state: "outdated", findings: linked.warnings, warnings: [], requests: [] });
   return { hosts, incomplete: linked.incomplete || (checked?.incomplete ?? "") };
 }

@@ -112,6 +112,14 @@ pub fn outdated_copy_finding(environment: &Name, secrets: &str) -> UsageFinding 
     outdated_finding("outdated_copy", message, &next_step)
 }
 
+/// Replaces a finding's sentences for a caller who may write only some of the variables.
+pub fn word_without_details(finding: &mut UsageFinding, environment: &Name) {
+    finding.message = format!("something is {}, with the cause {}", finding.state, finding.cause);
+    finding.next_step = format!(
+        "for the details, somebody who may change all variables can run `cfgctl env status {environment}`"
+    );
+}
+
 /// What `cfgctl env forget` can forget of a host.
 pub enum Gone {
     Host,
