@@ -15,6 +15,7 @@ from compat import (
     host_rights,
     invitations,
     kill_switches,
+    loans,
     locks,
     off_flags,
     role_guard,
@@ -320,6 +321,10 @@ def create(workspace, target):
     root = workspace.directory / "held"
     root.mkdir(mode=0o700)
     pack("held", root, held.FILES, {"kind": "held"}, held.create(workspace, root))
+
+    root = workspace.directory / "loans"
+    root.mkdir(mode=0o700)
+    pack("loans", root, loans.FILES, {"kind": "loans"}, loans.create(workspace, root))
 
     root = workspace.directory / "copied-backup"
     root.mkdir(mode=0o700)

@@ -22,6 +22,7 @@ from compat import (
     host_rights,
     invitations,
     kill_switches,
+    loans,
     locks,
     off_flags,
     role_guard,
@@ -257,6 +258,8 @@ def open_fixture(workspace, root, about):
         return host_rights.read(workspace, root)
     if kind == "kill-switches":
         return kill_switches.read(workspace, root)
+    if kind == "loans":
+        return loans.read(workspace, root)
     if kind == "locks":
         return locks.read(workspace, root)
     if kind == "sealed-backups":

@@ -110,7 +110,7 @@ pub use prefetch::Prefetch;
 pub use protection::{APPROVER_PREFIX, MAX_PROTECTIONS, PROTECT_PREFIX, Protection, ProtectionError};
 pub use record::{MAX_RECORDS_PER_REVISION, Record, RecordMeta};
 pub use redact::RedactionScope;
-pub use released::{record_revocation, release_variables};
+pub use released::{RoleRevocation, record_revocation, release_variables};
 pub use relocate::Relocation;
 pub use reveals::{GapCause, Occurrences, Reveal, RevealAccount, RevealGap, RevealReport, Reveals};
 pub use rollback::RollbackPlan;

@@ -1,6 +1,7 @@
 """After the restore of a lost store, a host holds on to its newer variables until somebody writes them or chooses."""
 
 import json
+import os
 import re
 import shutil
 import threading
@@ -14,7 +15,7 @@ from operations.join.joining import add_host, create, token
 from features.environments.keys import PASSWORD, PROD, declare, refusal, switch_off
 from features.environments.saved import bring_back, change, displaced, lose_and_restore, until_followed
 from features.environments.status import holders, until_current, until_held
-from features.environments.unix_users import SHOP, Users
+from features.environments.unix_users import BLOG, SHOP, Users
 
 pytestmark = pytest.mark.root
 
@@ -149,6 +150,84 @@ def test_a_grant_that_the_backup_lacks_is_no_revocation(world):
 
     site.store.ctl("env", "revoke", PROD, f"--host={site.host.name}")
     eventually(lambda: site.password() is None and not displaced(site.host), "the revocation")
+
+
+def put_pipe(file):
+    os.mkfifo(f"{file}.new")
+    os.replace(f"{file}.new", file)
+
+
+def hold_up_reader(file, text, is_due):
+    """Serves `text` through the pipe `file`. Returns the open pipe once a reader waits for its end, and `is_due()`."""
+    while True:
+        pipe = os.fdopen(eventually(lambda: os.open(file, os.O_WRONLY | os.O_NONBLOCK)), "w")
+        pipe.write(text)
+        if is_due():
+            return pipe
+        put_pipe(file)
+        pipe.close()
+
+
+def test_a_host_that_has_joined_again_serves_its_users_before_a_member_answers(world):
+    site = Site(world, lacks="host")
+    host, store = site.host, site.store
+
+    def add_role():
+        store.ctl("role", "add", "shop")
+        store.ctl("role", "grant-permission", "shop", "read", "--prefix", f"/{PROD}/")
+
+    def passwords():
+        return [site.users.password(host, user) for user in (SHOP, BLOG)]
+
+    add_role()
+    store.ctl("user", "grant-role", f"host:{host.name}", "shop")
+    store.ctl("env", "grant", PROD, "--role=shop")
+    rules, rule = host.dir / "local-access", f"user:{BLOG}=shop"
+    rules.write_text(rule)
+    host.restart()
+    eventually(lambda: passwords() == ["rotated"] * 2, "the rule")
+    site.restore()
+    add_role()
+
+    # The join sets the host's rights aside, and its new server then waits for the rules until the store is paused.
+    rights = host.dir / "last.rights"
+    put_pipe(rules)
+    with ThreadPoolExecutor(1) as thread:
+        joining = thread.submit(host.ctl, "join", token(store, "host", "--role=shop", "--env", PROD))
+        with hold_up_reader(rules, rule, lambda: not rights.exists()):
+            store.pause()
+            rules.unlink()
+            rules.write_text(rule)
+        try:
+            eventually(lambda: host.call("local/role"), "the new server")
+            assert passwords() == ["rotated"] * 2 and not rights.exists()
+        finally:
+            store.resume()
+        joining.result()
+    until_held(store, "for DB_PASSWORD;")
+    assert passwords() == ["rotated"] * 2
+
+
+def test_no_copy_is_exported_unless_the_cluster_says_that_nothing_is_held(world):
+    site = Site(world)
+    exporter = add_host(site.store, site.users.store(), "--prefix=/blog/")
+    site.store.ctl("env", "grant", PROD, f"--reveal=host:{exporter.name}")
+    site.save_backup(world)
+    change(site.store, site.host, "DB_PASSWORD=newest")
+    export = "env", "export", PROD, "--outage-copy"
+
+    site.restore()
+    until_held(site.store)
+    eventually(lambda: exporter.try_ctl("env", "status", PROD).returncode == 5, "the refusal of the status")
+    assert "newer ones" in refusal(exporter, *export)
+    site.store.ctl("env", "set", PROD, "--variables=backup")
+    eventually(lambda: not holders(site.store), "the end of the hold")
+    assert "rotated" in exporter.ctl(*export)
+
+    site.store.pause()
+    unanswered = run(exporter.build / "cfgctl", "--no-start", "--timeout=0.2", *export, env=exporter.env(), check=False)
+    assert unanswered.returncode and not unanswered.stdout
+    assert "nothing is exported: cannot tell whether a host has newer values" in unanswered.stderr
 
 
 @pytest.mark.long

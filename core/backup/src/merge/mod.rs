@@ -186,8 +186,8 @@ pub(crate) fn merge(store: &mut Store, later: &Later<'_>, time_unix_ms: i64, kep
     notifications::follow_changes(sides, store, kept);
 }
 
-/// Records in the merged `store` which grants of the `backup` were revoked from hosts, and repeats the records that the
-/// `present` store has gained. A host that has missed a revocation would otherwise keep the secrets.
+/// Records in the merged `store` which grants of the `backup` were revoked from hosts and roles, and repeats the records
+/// that the `present` store has gained. A host that has missed a revocation would otherwise keep the secrets.
 pub(crate) fn record_revocations(store: &mut Store, backup: &State, present: &State, time_unix_ms: i64) {
     let merged = store.state();
     let mut writes = BTreeMap::new();
@@ -206,6 +206,15 @@ pub(crate) fn record_revocations(store: &mut Store, backup: &State, present: &St
             let put = record_revocation(name, environment);
             writes.insert(put.key, Some(put.value));
         }
+    }
+
+    let recorded = present.role_revocations().into_iter();
+    let since_backup = recorded.filter(|(_, revision)| *revision > backup.revision());
+    let mut of_roles = permissions::revoked_from_roles(backup.auth(), merged.auth());
+    of_roles.extend(since_backup.map(|(revocation, _)| revocation));
+    for revocation in of_roles {
+        let put = revocation.record();
+        writes.insert(put.key, Some(put.value));
     }
     store.overwrite(time_unix_ms, COMMENT, present.feature_level(), &writes);
 }

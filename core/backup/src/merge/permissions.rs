@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use cfgstore_client::environment::Name;
-use cfgstore_store::{Auth, Grant, KeyRange, Permission, PermissionKind, Role, User};
+use cfgstore_store::{Auth, Grant, KeyRange, Permission, PermissionKind, Role, RoleRevocation, User};
 
 /// Returns the permissions of the backup's role, each limited to what the present role allows. One that the base lacks
 /// cannot have been revoked, and stays whole.
@@ -60,6 +60,34 @@ fn granted_environment(permission: &Permission) -> Option<&str> {
 pub(super) fn decrypted_environments(auth: &Auth, user: &User) -> BTreeSet<String> {
     let environments = Grant::Decrypt.environments(auth, &user.roles);
     environments.iter().map(Name::to_string).collect()
+}
+
+/// Returns what the roles may read in the `backup` and not after the merge, and the roles that users have lost.
+pub(super) fn revoked_from_roles(backup: &Auth, merged: &Auth) -> Vec<RoleRevocation> {
+    let reads = |permission: &&Permission| permission.kind != PermissionKind::Write;
+    let mut revoked = Vec::new();
+    for (name, old) in backup.roles() {
+        let Some(role) = merged.role(name) else {
+            revoked.push(RoleRevocation::of_role(name, None));
+            continue;
+        };
+        for permission in old.permissions().iter().filter(reads) {
+            let mut remaining = role.permissions().iter().filter(reads);
+            if !remaining.any(|it| it.key == permission.key && it.range_end == permission.range_end) {
+                revoked.push(RoleRevocation::of_range(
+                    name,
+                    &permission.key,
+                    &permission.range_end,
+                ));
+            }
+        }
+    }
+    for (name, user) in merged.users() {
+        let former = backup.user(name).into_iter().flat_map(|old| &old.roles);
+        let lost = former.filter(|role| !user.has_role(role));
+        revoked.extend(lost.map(|role| RoleRevocation::of_role(role, Some(name))));
+    }
+    revoked
 }
 
 /// Returns whether a permission is one with which the programs under an access rule get one of these environments.

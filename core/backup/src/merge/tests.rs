@@ -341,5 +341,6 @@ fn a_host_is_told_of_a_grant_that_was_revoked_since_the_backup() {
         let present = store.state();
         record_revocations(&mut store, &backup.state(), &present, 0);
         assert_eq!(store.state().revoked_environments("host:web").len(), expected);
+        assert_eq!(store.state().role_revocations().len(), expected);
     }
 }

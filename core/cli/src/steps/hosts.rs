@@ -4,7 +4,6 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::fleet::{Fleet, Host, environment_status};
 use cfgstore_client::{Client, Error, ErrorKind, Range};
 use cfgstore_join::pb::EnvironmentStatusRequest;
-use cfgstore_link_values::wording::DISPLACED;
 use cfgstore_vocabulary::HostState;
 use serde_json::json;
 
@@ -20,20 +19,25 @@ pub async fn discover_hosts(client: &Client, keys: &Range) -> Result<Fleet, Fail
         })
 }
 
-/// Returns whether any host holds on to variables of an environment. It is `false` for a caller who may not ask.
-pub async fn is_held_anywhere(client: &Client, environment: &Name) -> bool {
-    ask_whether_held(client, environment).await.unwrap_or(false)
-}
-
-/// Like [`is_held_anywhere`], but fails if the cluster gives no answer.
-pub async fn ask_whether_held(client: &Client, environment: &Name) -> Result<bool, Error> {
+/// Returns whether any host holds on to variables of an environment, which the caller must be allowed to read. Fails if the
+/// cluster gives no answer.
+pub async fn is_held_anywhere(client: &Client, environment: &Name) -> Result<bool, Error> {
     let request = EnvironmentStatusRequest {
         environment: environment.to_string(),
+        only_is_held: true,
         ..Default::default()
     };
-    let status = environment_status(client, &request).await?;
-    let mut findings = status.hosts.iter().flat_map(|host| &host.findings);
-    Ok(findings.any(|finding| finding.cause == DISPLACED))
+    match environment_status(client, &request).await {
+        Ok(status) => Ok(status.is_held),
+        Err(error) => match error.kind {
+            // Only a member of version 0.6.0 denies this to a reader. Neither that nor etcd makes a host hold anything.
+            // The caller's own read reports a missing environment.
+            ErrorKind::Denied | ErrorKind::Unsupported | ErrorKind::NotFound => Ok(false),
+            _ => Err(error.explained(&format!(
+                "cannot tell whether a host has newer values of {environment} than the store"
+            ))),
+        },
+    }
 }
 
 /// Returns a host's state with respect to `revision`. `host.state` is the cluster's verdict, or `None` if it gave none,

@@ -67,6 +67,8 @@ pub struct AgentStatus {
     pub site_users_digest: Option<u64>,
     /// Why that list is not in effect yet, or empty.
     pub site_users_error: String,
+    /// Whether this is an agent whose members have last said that their store comes from no backup.
+    pub is_never_restored: bool,
 }
 
 impl Client {
@@ -131,6 +133,7 @@ impl Client {
                 publish_failed: response.publish_failed,
                 site_users_digest: response.site_users_digest,
                 site_users_error: response.site_users_error,
+                is_never_restored: response.is_never_restored,
             })),
             Err(error) if error.kind == ErrorKind::Unsupported => Ok(None),
             Err(error) => Err(error),

@@ -277,6 +277,7 @@ impl Mirror {
         };
         let sites = (*access == LocalAccess::Owner).then_some(&state.site_status);
         StatusResponse {
+            is_never_restored: state.agent_rights.as_ref().is_some_and(|it| it.restore.is_none()),
             site_users_digest: sites.map(|sites| sites.digest),
             site_users_error: sites.and_then(|sites| sites.delay.clone()).unwrap_or_default(),
             version,

@@ -301,6 +301,11 @@ impl MirrorWriter {
         )
     }
 
+    /// Returns the keys that the readers may have, or `None` until the rights are known.
+    pub(crate) fn readable(&self) -> Option<&KeyRanges> {
+        self.readable.as_ref()
+    }
+
     /// Returns `None` until the rights are known.
     pub(crate) fn may_show(&self, prefix: &[u8]) -> Option<bool> {
         Some(self.readable.as_ref()?.contains_prefix(prefix))

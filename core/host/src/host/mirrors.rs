@@ -13,6 +13,7 @@
 //! later withdrawals until it is refreshed, but receives no new values.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -28,7 +29,9 @@ use cfgstore_store::{SiteRole, WebRole};
 use tokio::task::JoinHandle;
 
 use super::applied_rights::AppliedRights;
-use super::displaced::{DisplacedCopies, Replacement, key_of};
+use super::displaced::loans::{self, RuleRights};
+use super::displaced::{DisplacedCopies, Lent, Replacement, key_of};
+use super::last_rules::LastRules;
 use super::metrics::HostMetrics;
 use super::mirror_writer::MirrorWriter;
 use super::rule::{Rule, confirmed_name};
@@ -115,6 +118,10 @@ pub(crate) fn key_ranges(ranges: Vec<ReadableRange>) -> KeyRanges {
     KeyRanges::from_pairs(ranges.into_iter().map(|range| (range.key, range.range_end)))
 }
 
+fn union(sets: &[KeyRanges]) -> KeyRanges {
+    KeyRanges::from_pairs(sets.iter().flat_map(KeyRanges::pairs))
+}
+
 /// Adds the folders of some environments to `ranges`.
 fn with_folders<'a>(ranges: &KeyRanges, environments: impl IntoIterator<Item = &'a Name>) -> KeyRanges {
     let pairs = ranges.pairs().map(|(key, end)| (key.to_vec(), end.to_vec()));
@@ -147,8 +154,8 @@ pub struct Mirrors {
     pub displaced: DisplacedCopies,
     /// Whether the mirrors have got changes that the store has not made, since the source last reset this.
     pub(crate) has_own_changes: bool,
-    /// The last rights of the store, and the environments that were [lent](DisplacedCopies::lent) with them.
-    last_rights: Option<(Rights, Vec<Name>)>,
+    /// The last rights of the store, and what was lent with them.
+    last_rights: Option<(Rights, Lent)>,
     /// The rights and keys that a member has given to the mirrors. `None` while no value may be published.
     pub applied_rights: Option<AppliedRights>,
     /// The last scan of the host's processes.
@@ -204,15 +211,24 @@ impl RuleMirror {
         }
     }
 
-    /// Leaves the user of an access rule only the variables of its sites, because the rule may have changed.
-    fn withdraw_roles_of_access_rule(&mut self) {
-        if self.rule.roles.is_empty() {
-            return;
-        }
+    /// Leaves the readers of an access rule only the variables of their sites, in the mirror and on disk.
+    fn withdraw_roles_of_access_rule(&mut self, host: &SharedHost) -> io::Result<()> {
         let roles = self.rule.site_roles();
         let sites = roles.iter().filter_map(|role| SiteRole::parse(role));
         let names = Vec::from_iter(sites.filter_map(|site| site.environment.parse::<Name>().ok()));
         self.writer.limit_to(&with_folders(&KeyRanges::default(), &names));
+        let folder = SavedFolder::of_mirror(&host.layout.mirror_symlink_path(&self.rule));
+        folder.retain(|name| names.contains(name))
+    }
+
+    /// Returns whether the readers keep what they have while the rights are assumed, as those of the main mirror do. Their
+    /// requests would otherwise fail until a member answers. A web server's user may also get a part of a seed.
+    fn outlasts_assumed_rights(&self) -> bool {
+        let has_keys = self
+            .writer
+            .current()
+            .is_some_and(|shown| !shown.ranges().is_empty());
+        has_keys || WebRole::find(&self.rule.site_roles()).is_some()
     }
 
     /// Says why the mirror does not reflect the sites of its user yet.
@@ -295,11 +311,24 @@ impl Mirrors {
             has_unsaved_rights: false,
             group_may_read: None,
         };
+        if let Err(error) = mirrors.withdraw_lost_roles() {
+            tracing::error!(%error, "an access rule that has lost a role may keep saved copies; the next start tries again");
+        }
         mirrors.open_sites();
         if let Err(error) = cfgstore_link_values::UsageRecord::create_file(&layout.group.socket_dir) {
             tracing::warn!(%error, "cannot create a file beside the socket, so `cfgctl env status` will not see this host's processes");
         }
         Ok(mirrors)
+    }
+
+    /// Takes from each access rule that has lost a role since the last start what the last server has left it.
+    fn withdraw_lost_roles(&mut self) -> io::Result<()> {
+        let last = LastRules::read(&self.host);
+        let mut result = Ok(());
+        for mirror in self.rules.iter_mut().filter(|it| last.has_lost_role(&it.rule)) {
+            result = result.and(mirror.withdraw_roles_of_access_rule(&self.host));
+        }
+        result.and_then(|()| last.update(&self.host))
     }
 
     /// Follows the list of the sites' users. If this returns `true`, the caller must set the keys and rights again.
@@ -358,12 +387,14 @@ impl Mirrors {
 
     /// Takes the news of the store's last restore. It must come before that store's rights, keys and values.
     pub fn set_restore(&mut self, restore: Option<Restore>) {
-        self.displaced.set_restore(restore, &self.main);
+        let access_rules = self.rules.iter().filter(|it| !it.rule.roles.is_empty());
+        let rules = Vec::from_iter(access_rules.map(|it| (&*it.rule, &it.writer)));
+        self.displaced.set_restore(restore, &self.main, &rules);
     }
 
-    /// Applies the last keys and rights again, if other environments are lent now.
+    /// Applies the last keys and rights again, if something else is lent now.
     fn follow_lent(&mut self) {
-        let lent = self.displaced.lent();
+        let lent = self.displaced.all_lent();
         let outdated = self.last_rights.take_if(|(_, applied)| *applied != lent);
         let (Some((rights, _)), Some(group_may_read)) = (outdated, self.group_may_read) else {
             return;
@@ -377,38 +408,41 @@ impl Mirrors {
     /// Takes from each mirror what its readers may no longer read, and extends the mirrors of the rules. The
     /// main mirror grows only with the next full copy.
     pub fn set_rights(&mut self, rights: &Rights, group_may_read: bool) {
-        let lent = self.displaced.lent();
+        let lent = self.displaced.all_lent();
+        let of_host = with_folders(&rights.readable, &lent.environments);
         let mut named = self.rules.iter().flat_map(|it| &it.rule.roles);
         let missing = named.find(|it| rights.auth_enabled && !rights.roles.contains_key(*it));
         let missing = missing.map(|role| format!("{role:.200}")).unwrap_or_default();
         self.host
             .state
             .update(|state| state.missing_role.clone_from(&missing));
+        let mut of_rules = BTreeMap::new();
         for mirror in &mut self.rules {
-            // On a host that has just joined, a web server's user keeps what it has, as the readers of the main mirror do.
-            if rights.is_assumed && WebRole::find(&mirror.rule.site_roles()).is_some() {
-                continue;
-            }
-            // So does a site's user, or its requests would fail until a member answers.
-            if rights.is_assumed
-                && SiteRole::is_among(&mirror.rule.site_roles())
-                && mirror.writer.current().is_some()
-            {
-                mirror.withdraw_roles_of_access_rule();
+            if rights.is_assumed && mirror.outlasts_assumed_rights() {
                 continue;
             }
             let refusal = rights.refusal_of(&mirror.rule);
             mirror.roles = rights.roles_of(&mirror.rule);
             let roles = mirror.roles.iter().filter(|_| refusal.is_none());
             let keys = Vec::from_iter(roles.map(|role| rights.keys_of(role)));
-            let readable =
-                KeyRanges::from_pairs(keys.iter().flat_map(KeyRanges::pairs)).intersection(&rights.readable);
-            let own_lent = Vec::from_iter(
-                lent.iter()
-                    .filter(|name| has_site_of(&mirror.rule, name.as_str())),
-            );
+            let given = union(&keys).intersection(&rights.readable);
+
+            let borrowed = lent.loans_of(&mirror.rule).map(|(_, loan)| loans::readable(loan));
+            let environments = lent.environments.iter();
+            let of_sites = environments.filter(|name| has_site_of(&mirror.rule, name.as_str()));
+            let own_lent = with_folders(&union(&Vec::from_iter(borrowed)), of_sites).intersection(&of_host);
             let refusal = refusal.filter(|_| own_lent.is_empty());
-            let readable = with_folders(&readable, own_lent);
+            let readable = union(&[given.clone(), own_lent]);
+            if !mirror.rule.roles.is_empty() {
+                let roles = mirror.rule.all_roles();
+                of_rules.insert(
+                    mirror.rule.name.clone(),
+                    RuleRights {
+                        roles,
+                        readable: given,
+                    },
+                );
+            }
             if mirror.readable.as_ref() != Some(&readable) {
                 mirror.writer.limit_to(&readable);
                 mirror.readable = Some(readable);
@@ -418,8 +452,8 @@ impl Mirrors {
                 .writer
                 .update_state(|state| state.refusal.clone_from(&refusal));
         }
-        self.main.limit_to(&with_folders(&rights.readable, &lent));
-        self.displaced.set_readable(&rights.readable);
+        self.main.limit_to(&of_host);
+        self.displaced.set_rights(&rights.readable, of_rules);
         self.last_rights = Some((rights.clone(), lent));
         // Readers that lose the main mirror to a new rule must find that rule's mirror filled.
         self.sync_rules();
@@ -451,7 +485,7 @@ impl Mirrors {
 
     fn offer_with(&mut self, keys: &HostKeys, offer: impl Fn(&mut MirrorWriter, Vec<(String, String)>)) {
         let keys = &self.displaced.with_own_keys(keys);
-        let lent = self.displaced.lent();
+        let lent = self.displaced.all_lent();
         let give = |writer: &mut MirrorWriter, is_offered: &dyn Fn(&EnvironmentKeys) -> bool| {
             let granted = keys.environments.iter().filter(|it| is_offered(it));
             let (locked, held): (Vec<_>, Vec<_>) = granted
@@ -463,9 +497,12 @@ impl Mirrors {
         for RuleMirror { rule, writer, .. } in &mut self.rules {
             let roles = rule.all_roles();
             give(writer, &|keys| {
-                let is_lent = lent.iter().any(|name| name.as_str() == keys.environment);
-                roles.iter().any(|role| keys.roles.contains(role))
-                    || (is_lent && keys.without_rule && has_site_of(rule, &keys.environment))
+                let is_meant = |name: &Name| name.as_str() == keys.environment;
+                let is_lent = lent
+                    .loans_of(rule)
+                    .any(|(name, loan)| is_meant(name) && loan.has_keys)
+                    || (lent.environments.iter().any(is_meant) && has_site_of(rule, &keys.environment));
+                roles.iter().any(|role| keys.roles.contains(role)) || (is_lent && keys.without_rule)
             });
         }
         give(&mut self.main, &|it| it.without_rule);

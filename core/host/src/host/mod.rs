@@ -26,6 +26,7 @@ pub mod guard;
 pub mod handover;
 pub mod hold;
 pub(crate) mod last_copy;
+mod last_rules;
 mod layout;
 pub mod lender;
 pub mod member_changes;

@@ -40,6 +40,8 @@ pub struct DiskCopy {
     pub until_unix_ms: u64,
     /// In a displaced copy, the names of the variables that differ from the backup's, and that nobody has written since.
     pub missing: BTreeSet<String>,
+    /// In a displaced copy, what the host's access rules could read, and the restored store has not given them.
+    pub loans: Vec<Loan>,
 
     /// In an exported copy, the time of the export.
     pub exported_unix_ms: u64,
@@ -56,6 +58,19 @@ pub enum FallbackReason {
     Environment,
     /// The cluster's servers have lost the master key, and so cannot decrypt the secrets.
     MasterKey,
+}
+
+/// The rights to an environment that an access rule keeps after a restore. Its fields are those of the file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Loan {
+    /// The name of the rule.
+    pub rule: String,
+    /// The roles that gave it these rights. It needs all of them.
+    pub roles: Vec<String>,
+    /// The environment's folder or some of its variables, as pairs of a key and the end of its range.
+    pub ranges: Vec<(String, String)>,
+    /// Whether the rule gets the encryption keys.
+    pub has_keys: bool,
 }
 
 /// A decrypted variable.
@@ -88,6 +103,7 @@ impl DiskCopy {
             mod_revisions: BTreeMap::new(),
             until_unix_ms: 0,
             missing: BTreeSet::new(),
+            loans: Vec::new(),
             exported_unix_ms: 0,
             authorities: Vec::new(),
         }

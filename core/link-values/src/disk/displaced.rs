@@ -7,7 +7,8 @@
 //!    lasts while the backup lacks the environment, the host's grant or the master key.
 //! 2. **It is held.** The host serves the [`missing`](DiskCopy::missing) variables from the copy, and the others from the
 //!    store. A name leaves that set when somebody writes, deletes or releases it. The copy follows those writes, so it
-//!    always has what the host serves. A missing name that the copy lacks was deleted after the backup.
+//!    always has what the host serves. A missing name that the copy lacks was deleted after the backup. The copy is also
+//!    held while it has [`loans`](DiskCopy::loans).
 //! 3. **It is released.** Nothing is served from it, and it stays for some days for `env export --before-restore`.
 //!
 //! The secrets in the file are encrypted with a fresh key, which is in the same file. So the encryption does not
@@ -189,7 +190,7 @@ impl DiskCopy {
         }
         self.take_from_store(own, &stored, &unreadable)?;
 
-        if self.stands_in.is_none() && self.missing.is_empty() {
+        if self.stands_in.is_none() && self.missing.is_empty() && self.loans.is_empty() {
             self.release();
             return Ok(!stood_in);
         }
@@ -197,6 +198,7 @@ impl DiskCopy {
     }
 
     fn release(&mut self) {
+        self.loans.clear();
         self.until_unix_ms = cfgstore_os::now_unix_ms() + DISPLACED_RETENTION_DAYS * DAY_MS;
     }
 

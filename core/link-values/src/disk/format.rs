@@ -11,9 +11,11 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::purpose::{Place, Shape};
-use super::{DiskCopy, FallbackReason, PlainVariable, Purpose, file};
+use super::{DiskCopy, FallbackReason, Loan, PlainVariable, Purpose, file};
 
 const DAMAGED: &str = "it is damaged";
+/// The header of a [`Shape::Expiring`] file that has loans.
+const HEADER_WITH_LOANS: &str = "cfgstore displaced values 2";
 
 impl DiskCopy {
     /// The limit for a file.
@@ -27,11 +29,12 @@ impl DiskCopy {
             Shape::Expiring => to_json(&ExpiringJson::of(self)),
             Shape::Plaintext => to_json(&PlaintextJson::of(self)?),
         };
-        Ok(format!(
-            "{}\n{}\n{json}\n",
-            storage.header,
-            checksum(json.as_bytes())
-        ))
+        let header = if self.loans.is_empty() {
+            storage.header
+        } else {
+            HEADER_WITH_LOANS
+        };
+        Ok(format!("{header}\n{}\n{json}\n", checksum(json.as_bytes())))
     }
 
     /// Reads a file. The error says why that is no copy of `environment` for this purpose.
@@ -45,7 +48,11 @@ impl DiskCopy {
             bytes
         };
 
-        let json = verified_json(storage.header, bytes)?;
+        let header = match storage.shape {
+            Shape::Expiring if bytes.starts_with(HEADER_WITH_LOANS.as_bytes()) => HEADER_WITH_LOANS,
+            _ => storage.header,
+        };
+        let json = verified_json(header, bytes)?;
         match storage.shape {
             Shape::Encrypted => from_json::<EncryptedJson>(json)?.into_copy(purpose, environment),
             Shape::Expiring => from_json::<ExpiringJson>(json)?.into_copy(purpose, environment),
@@ -142,6 +149,8 @@ impl EncryptedJson {
 struct ExpiringJson {
     until_unix_ms: u64,
     missing: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    loans: Vec<Loan>,
     copy: EncryptedJson,
 }
 
@@ -150,6 +159,7 @@ impl ExpiringJson {
         ExpiringJson {
             until_unix_ms: copy.until_unix_ms,
             missing: copy.missing.clone(),
+            loans: copy.loans.clone(),
             copy: EncryptedJson::of(copy),
         }
     }
@@ -158,6 +168,7 @@ impl ExpiringJson {
         Ok(DiskCopy {
             until_unix_ms: self.until_unix_ms,
             missing: self.missing,
+            loans: self.loans,
             ..self.copy.into_copy(purpose, environment)?
         })
     }

@@ -26,7 +26,7 @@ pub mod survival;
 #[cfg(test)]
 mod tests;
 
-pub use copy::{DiskCopy, FallbackReason, PlainVariable, digest};
+pub use copy::{DiskCopy, FallbackReason, Loan, PlainVariable, digest};
 pub use displaced::{DISPLACED_RETENTION_DAYS, RestoredEnvironment};
 pub use folder::{AllowedReaders, SavedFolder};
 pub use overrides::{Overrides, SealedOverrides};

@@ -111,7 +111,7 @@ impl SurvivalFacts<'_> {
         if old.stands_in == Some(FallbackReason::Environment) {
             let has_arrived = server.is_current
                 && matches!(self.content, EnvironmentState::Present(new) if new.is_usable());
-            return keep_if(!has_arrived);
+            return keep_if(!has_arrived && !self.is_revoked_since_restore(old));
         }
 
         let is_mirror_newer =
@@ -132,6 +132,23 @@ impl SurvivalFacts<'_> {
                 keep_if(!is_mirror_newer && server.authority != RightsSource::Members)
             }
         }
+    }
+
+    /// Returns whether the readers have lost a copy's environment after a restore of its store. The host lends them
+    /// whatever the backup merely lacks, so only a revocation leaves their mirror without it.
+    fn is_revoked_since_restore(&self, old: &DiskCopy) -> bool {
+        let server = self.server;
+        let restore = server
+            .restore
+            .as_ref()
+            .filter(|it| it.cluster_id == self.mirror_cluster_id);
+        server.is_current
+            && !server.is_container
+            && matches!(
+                self.content,
+                EnvironmentState::Denied | EnvironmentState::Present(_)
+            )
+            && restore.is_some_and(|restore| old.backup_revision(restore, server.is_container).is_some())
     }
 
     /// Returns whether the store lacks the history from which a copy comes, as a new store does after a loss of data.

@@ -3,11 +3,12 @@
 //! After a restore, a host holds on to its newer variables, but only in its mirrors. So the last snapshot answers for
 //! such an environment, however far it lags, just as it does for `getenv()`.
 
-use cfgstore_client::environment::{Declaration, Name};
+use cfgstore_client::environment::Name;
 use cfgstore_client::{KeyValue, Result};
 use cfgstore_mirror::{KeyPrefix, Snapshot};
 
 use super::lookup::Lookup;
+use crate::environment::is_held;
 use crate::error::from_mirror;
 
 impl Lookup<'_> {
@@ -41,9 +42,7 @@ impl Lookup<'_> {
 
 /// Returns whether the host holds on to variables of an environment, or has yet to compare them with a restored store.
 fn may_hold(snapshot: &Snapshot, environment: &Name, cluster_id: u64) -> bool {
-    let entry = snapshot.get(environment.folder().as_bytes()).ok().flatten();
-    let Some(declaration) = entry.and_then(|entry| Declaration::parse(entry.value)) else {
-        return false;
-    };
-    !snapshot.is_withdrawn() && (declaration.held.is_some() || snapshot.cluster_id() != cluster_id)
+    !snapshot.is_withdrawn()
+        && is_held(snapshot, environment)
+            .is_some_and(|is_held| is_held || snapshot.cluster_id() != cluster_id)
 }

@@ -66,6 +66,7 @@ files! {
     Host MIRROR "mirror" "The link to the mirror.";
     Host RULE_MIRROR "mirror-for-" "The link to the mirror of an access rule.";
     Host RULES "local-access" "The access rules.";
+    Host LAST_RULES "last.rules" "The roles of the access rules at the last start.";
     Host SITE_MIRROR "mirror-of-user-" "The link to the mirror of a site's unix user.";
     Host SITE_USERS "site-users" "The unix users of linked sites.";
     Host SAVED "saved" "The last values and the keys of the linked environments, for a start without the server, and those that a restore has displaced.";

@@ -233,7 +233,13 @@ impl MemberSource {
 
     fn update_restore(&self, state: &State, mirrors: &mut Mirrors) {
         let user = self.node.as_ref().map(Node::host_user);
-        mirrors.set_restore(last_restore(state, self.member.cluster_id(), user.as_deref()));
+        let roles = self.rules.roles();
+        mirrors.set_restore(last_restore(
+            state,
+            self.member.cluster_id(),
+            user.as_deref(),
+            &roles,
+        ));
     }
 
     fn renew_rights(&mut self, mirrors: &mut Mirrors) {

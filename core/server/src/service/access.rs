@@ -130,7 +130,7 @@ impl Reports {
         );
         let call = self.call.clone();
         let restore = if self.with_keys {
-            last_restore_for(&state, self.ctx.cluster_id(), &call.caller)
+            last_restore_for(&state, self.ctx.cluster_id(), &call.caller, &roles)
         } else {
             None
         };

@@ -9,13 +9,16 @@ use cfgstore_host::host::mirror::Mirror;
 use cfgstore_proto::authpb::{self, permission::Type};
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_server_base::errors;
-use cfgstore_store::{Access, AuthCommand, AuthError, KeyRange, Permission, PermissionKind, ROOT, Secret};
+use cfgstore_store::{
+    Access, AuthCommand, AuthError, Caller, KeyRange, Permission, PermissionKind, ROOT, RoleRevocation,
+    Secret,
+};
 use tonic::{Code, Response, Status};
 
 use crate::admission;
 use crate::context::Context;
 use crate::features::invitations::Invitations;
-use crate::features::secrets::rotation::{CausedBy, rotate_lost_keys};
+use crate::features::secrets::rotation::{CausedBy, record_role_revocations, rotate_lost_keys};
 use crate::features::{change_sets, ready_roles, secrets, sign_on};
 
 pub(super) struct Auth(
@@ -53,12 +56,38 @@ impl Auth {
             before = Some(self.0.member.state().auth().clone());
         }
 
-        let done = change_sets::change_auth(&self.0, request.caller(), command).await?;
+        let header = Box::pin(self.change_and_tell_hosts(request.caller(), command)).await?;
         // etcd's responses have no place for the outcome, so a failure shows only in the log and the status.
         if let Some(before) = before {
             rotate_lost_keys(&self.0, &before, CausedBy::Administrator).await;
         }
-        Ok(Some(done.header))
+        Ok(Some(header))
+    }
+
+    /// Proposes `command`. In a restored store, it also records what that revokes from the roles of access rules. It does so
+    /// even if the store finds nothing to revoke, because a host may have that right from before the restore.
+    async fn change_and_tell_hosts(
+        &self,
+        caller: Caller,
+        command: AuthCommand,
+    ) -> Result<pb::ResponseHeader, Status> {
+        let before = self.0.member.state();
+        let revoked = RoleRevocation::of_command(before.auth(), &command);
+        let done = change_sets::change_auth(&self.0, caller.clone(), command.clone()).await;
+        if let Some(revoked) = revoked.filter(|_| !before.ancestors().is_empty()) {
+            let is_absent = || {
+                matches!(
+                    before.auth().after(&command),
+                    Err(AuthError::RoleNotFound
+                        | AuthError::RoleNotGranted
+                        | AuthError::PermissionNotGranted)
+                )
+            };
+            if done.is_ok() || (self.0.read_as_root(&caller).await.is_ok() && is_absent()) {
+                record_role_revocations(&self.0, &[revoked]).await;
+            }
+        }
+        Ok(done?.header)
     }
 }
 

@@ -14,8 +14,10 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub struct HoldWait {
-    /// When a check has last made the container wait.
-    last_refusal: Option<Instant>,
+    /// When the cluster was last asked.
+    last_check: Option<Instant>,
+    /// Whether a check has found a hold.
+    is_held: bool,
 }
 
 impl HoldWait {
@@ -24,18 +26,22 @@ impl HoldWait {
         let Some(environment) = &reader.name else {
             return Ok(false);
         };
-        if !has_timed_out && self.last_refusal.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
+        if !has_timed_out && self.last_check.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
             return Ok(true);
         }
-        // A check that fails, as during an election, neither begins the wait nor ends it.
-        let is_held = reader.is_held_only_elsewhere(environment);
-        if !is_held.unwrap_or(self.last_refusal.is_some()) {
-            return Ok(false);
+        let answer = reader.is_held_only_elsewhere(environment);
+        self.last_check = Some(Instant::now());
+        match answer {
+            Ok(false) => return Ok(false),
+            // A check that fails, as during an election, is repeated. If none succeeds, the cluster has an outage, during
+            // which a container starts with the values that it has.
+            Err(_) if !self.is_held => return Ok(!has_timed_out),
+            Ok(true) | Err(_) => {}
         }
         if has_timed_out {
             return Err(StartError::HeldElsewhere { environment }.into());
         }
-        if self.last_refusal.replace(Instant::now()).is_none() {
+        if !std::mem::replace(&mut self.is_held, true) {
             Notice::WaitsForChoice { environment }.log();
         }
         Ok(true)

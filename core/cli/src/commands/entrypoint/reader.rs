@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cfgstore_client::blocking::{Client, Mode};
-use cfgstore_client::environment::{Declaration, Name, Stored};
+use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::{Address, AgentStatus, Error, ErrorKind, Options, cause};
 use cfgstore_link_values::Fingerprint;
 use cfgstore_link_values::container_variables::ContainerVariables;
@@ -16,7 +16,7 @@ use cfgstore_local::environment::{self as local, environment_entries};
 use cfgstore_mirror::Snapshot;
 
 use super::environment::Variables;
-use crate::steps::hosts::ask_whether_held;
+use crate::steps::hosts::is_held_anywhere;
 
 /// How long a new agent's answers may still change, as it reaches a slow cluster and gets its permissions.
 pub const AGENT_SETTLE_TIME: Duration = Duration::from_secs(2);
@@ -141,15 +141,15 @@ impl VariableReader {
 
     /// Returns whether other hosts hold on to variables from before a restore, and this container has none to hold.
     pub fn is_held_only_elsewhere(&self, name: &Name) -> Result<bool, Error> {
-        let declaration = self.snapshot().and_then(|snapshot| {
-            let entry = snapshot.get(name.folder().as_bytes()).ok()??;
-            Declaration::parse(entry.value)
-        });
-        if declaration.is_some_and(|declaration| declaration.held.is_some()) {
+        if self
+            .snapshot()
+            .and_then(|snapshot| local::is_held(&snapshot, name))
+            == Some(true)
+        {
             return Ok(false);
         }
         self.client
-            .run(async |client| ask_whether_held(&client, name).await)
+            .run(async |client| is_held_anywhere(&client, name).await)
     }
 
     /// Returns whether the stored variables differ from those at the last call, and remembers them for the next. The

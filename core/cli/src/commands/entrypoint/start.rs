@@ -77,6 +77,7 @@ pub fn wait_for_variables(
             continue;
         }
 
+        let may_be_restored = status.as_ref().is_some_and(|status| !status.is_never_restored);
         let read = match status {
             Some(status) => read_mirror(status, reader)?,
             None => None,
@@ -87,7 +88,7 @@ pub fn wait_for_variables(
             continue;
         }
         let has_cluster_values = is_connected && error.is_none() && !store.is_standalone;
-        if has_cluster_values && hold_wait.should_wait(reader, has_timed_out)? {
+        if has_cluster_values && may_be_restored && hold_wait.should_wait(reader, has_timed_out)? {
             continue;
         }
         let chosen_copy = copy

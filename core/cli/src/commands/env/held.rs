@@ -80,7 +80,8 @@ pub async fn check_nothing_is_held(client: &Client, environment: &Name) -> Resul
     // A script exports right after the import that ends the hold, and the hosts have yet to report that.
     let mut deadline = Deadline::after(super::status::HOST_REPORT_TIMEOUT);
     loop {
-        if !is_held_anywhere(client, environment).await {
+        let is_held = is_held_anywhere(client, environment).await;
+        if !is_held.map_err(|error| error.explained("nothing is exported"))? {
             return Ok(());
         }
         if !deadline.pause().await {

@@ -6,9 +6,11 @@
 //! copies follow the mirrors as always.
 //!
 //! While a copy stands in, the host *lends* its programs the permission and the key for it, which the backup may lack. A
-//! revocation is either the loss of a grant that the restored store has given, or a record of that store.
+//! revocation is either the loss of a grant that the restored store has given, or a record of that store. Its access rules
+//! get [`loans`] in the same way.
 
 mod files;
+pub(super) mod loans;
 mod overlay;
 mod restore;
 
@@ -17,12 +19,14 @@ use std::sync::Arc;
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::Keyring;
-use cfgstore_link_values::disk::{DiskCopy, Purpose, RestoredEnvironment, SavedFolder};
+use cfgstore_link_values::disk::{DiskCopy, Loan, Purpose, RestoredEnvironment, SavedFolder};
 use cfgstore_mirror::{Change, Entry, KeyRanges, Origin, Snapshot};
 use cfgstore_proto::cfgstore::v1::{EnvironmentKeys, HostKeys, Restore};
 
 use super::mirror_writer::MirrorWriter;
+use super::rule::Rule;
 use super::shared::SharedHost;
+use loans::RuleRights;
 use overlay::Folder;
 pub(super) use overlay::{Replacement, key_of};
 pub use restore::{last_restore, last_restore_for};
@@ -49,6 +53,28 @@ pub struct DisplacedCopies {
     /// What the store has last given to this host.
     keys: Option<HostKeys>,
     readable: Option<KeyRanges>,
+    /// What it has given to each access rule, by the rule's name.
+    of_rules: BTreeMap<String, RuleRights>,
+}
+
+/// The access rules of a host, each with its mirror.
+type RuleWriters<'a> = [(&'a Rule, &'a MirrorWriter)];
+
+/// What the host's programs keep, whatever the store grants.
+#[derive(PartialEq)]
+pub(super) struct Lent {
+    /// The environments for the host itself, and for its sites.
+    pub environments: Vec<Name>,
+    loans: Vec<(Name, Loan)>,
+}
+
+impl Lent {
+    /// Returns the loans of a rule, each with its environment.
+    pub fn loans_of<'a>(&'a self, rule: &'a Rule) -> impl Iterator<Item = &'a (Name, Loan)> {
+        self.loans
+            .iter()
+            .filter(move |(_, loan)| loans::is_for(loan, rule))
+    }
 }
 
 /// What the store says, and what the mirrors get.
@@ -72,6 +98,7 @@ impl DisplacedCopies {
             restore: None,
             keys: None,
             readable: None,
+            of_rules: BTreeMap::new(),
         }
     }
 
@@ -79,8 +106,13 @@ impl DisplacedCopies {
         self.restore.as_ref()
     }
 
-    /// Takes the news of the store's last restore. `main` must not show that store before this call.
-    pub(super) fn set_restore(&mut self, restore: Option<Restore>, main: &MirrorWriter) {
+    /// Takes the news of the store's last restore. No mirror may have that store's values or rights before this call.
+    pub(super) fn set_restore(
+        &mut self,
+        restore: Option<Restore>,
+        main: &MirrorWriter,
+        rules: &RuleWriters<'_>,
+    ) {
         if self.restore == restore {
             return;
         }
@@ -89,7 +121,10 @@ impl DisplacedCopies {
         let is_new = |new: &Restore| former.as_ref().is_none_or(|old| old.cluster_id != new.cluster_id);
         if let Some(restore) = restore.filter(is_new) {
             self.stored.clear();
-            self.displace(&restore, former.as_ref(), main);
+            self.displace(&restore, former.as_ref(), main, rules);
+        }
+        for copy in self.copies.clone().into_values() {
+            self.replace_loans(&copy, self.unrevoked_loans(&copy));
         }
     }
 
@@ -102,11 +137,27 @@ impl DisplacedCopies {
         self.keys.as_ref()
     }
 
-    pub(super) fn set_readable(&mut self, readable: &KeyRanges) {
+    pub(super) fn set_rights(&mut self, readable: &KeyRanges, of_rules: BTreeMap<String, RuleRights>) {
         self.readable = Some(readable.clone());
+        if self.of_rules != of_rules {
+            self.of_rules = of_rules;
+            self.outdated.extend(self.stored.keys().cloned());
+        }
     }
 
-    /// Returns the environments that the host's programs keep, whatever the store grants.
+    /// Returns the [lent](Self::lent) environments together with the loans of the access rules.
+    pub(super) fn all_lent(&self) -> Lent {
+        let mut loans = Vec::new();
+        for (name, copy) in &self.copies {
+            loans.extend(copy.loans.iter().map(|loan| (name.clone(), loan.clone())));
+        }
+        Lent {
+            environments: self.lent(),
+            loans,
+        }
+    }
+
+    /// Returns the environments that the host keeps, whatever the store grants.
     pub(crate) fn lent(&self) -> Vec<Name> {
         let is_lent = |copy: &&Arc<DiskCopy>| copy.is_held_whole() && !self.has_revocation(copy);
         let lent = self.copies.values().filter(is_lent);
@@ -274,7 +325,13 @@ impl DisplacedCopies {
     }
 
     /// Makes a displaced copy of each environment of which the host may have newer values than the backup.
-    fn displace(&mut self, restore: &Restore, former: Option<&Restore>, main: &MirrorWriter) {
+    fn displace(
+        &mut self,
+        restore: &Restore,
+        former: Option<&Restore>,
+        main: &MirrorWriter,
+        rules: &RuleWriters<'_>,
+    ) {
         let mut found = files::find_earlier_copies(&self.host.layout, main, restore.cluster_id);
 
         // A mirror does not name the ancestors of its store.
@@ -297,11 +354,11 @@ impl DisplacedCopies {
             }
         }
         for (copy, backup_revision) in newest.into_values() {
-            self.displace_one(&copy, backup_revision);
+            self.displace_one(&copy, backup_revision, rules);
         }
     }
 
-    fn displace_one(&mut self, copy: &DiskCopy, backup_revision: i64) {
+    fn displace_one(&mut self, copy: &DiskCopy, backup_revision: i64, rules: &RuleWriters<'_>) {
         let name = &copy.environment;
         let earlier = self.copies.get(name).cloned();
         // The last process may have ended before the other copies followed the restore.
@@ -312,6 +369,13 @@ impl DisplacedCopies {
         let Ok(mut displaced) = copy.to_displaced(backup_revision) else {
             return;
         };
+
+        for (rule, writer) in rules {
+            displaced
+                .loans
+                .extend(loans::find(&self.host.layout, rule, writer, copy));
+        }
+        displaced.loans = self.unrevoked_loans(&displaced);
 
         // What the host holds since an earlier restore stays held, unless this backup is newer than those values.
         if let Some(earlier) = earlier.filter(|earlier| earlier.is_held()) {
@@ -327,8 +391,36 @@ impl DisplacedCopies {
         self.never_saved.insert(name.clone());
     }
 
-    /// Brings a copy in line with the store's entries, if the host may read them.
+    fn unrevoked_loans(&self, copy: &DiskCopy) -> Vec<Loan> {
+        match self.restore().zip(self.backup_revision(copy)) {
+            Some((restore, backup_revision)) => loans::without_revoked(copy, restore, backup_revision),
+            None => copy.loans.clone(),
+        }
+    }
+
+    /// Takes from the loans of a copy what the restored store gives by now.
+    fn settle_loans(&mut self, name: &Name) {
+        let (Some(copy), Some(keys)) = (self.copies.get(name).cloned(), &self.keys) else {
+            return;
+        };
+        let rest_of = |loan: &Loan| loans::without_given(loan, name, self.of_rules.get(&loan.rule)?, keys);
+        let remaining = copy.loans.iter().filter_map(rest_of).collect();
+        self.replace_loans(&copy, remaining);
+    }
+
+    fn replace_loans(&mut self, copy: &DiskCopy, loans: Vec<Loan>) {
+        if loans != copy.loans {
+            let mut next = copy.clone();
+            next.loans = loans;
+            self.replace(next);
+        }
+    }
+
+    /// Brings a copy in line with the store's rights, and with its entries if the host may read them.
     fn compare(&mut self, name: &Name) {
+        if self.stored.contains_key(name) {
+            self.settle_loans(name);
+        }
         let Some(((copy, folder), restore)) = self
             .copies
             .get(name)

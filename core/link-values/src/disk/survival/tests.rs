@@ -123,6 +123,14 @@ fn a_copy_follows_its_mirror_unless_it_is_better() {
         (&old, &Denied, older, &current, Removed),
         (&old, &Denied, (0, 0), &current, Removed),
         (&old, &Missing, foreign, &restored_from(1, 5), Removed),
+        (&left_over, &Denied, foreign, &restored_from(1, 5), Removed),
+        (
+            &left_over,
+            &Denied,
+            foreign,
+            &restored_from(7, 5),
+            StandsIn(Environment),
+        ),
         // It gets them back.
         (&left_over, &Missing, foreign, &current, StandsIn(Environment)),
         (&left_over, &unusable, foreign, &current, StandsIn(Environment)),

@@ -244,6 +244,16 @@ impl Hosts {
         self.laggards_with(Cause::Displaced, environment)
     }
 
+    /// Returns whether a host reports an access rule with this role.
+    pub(super) fn has_rule_with(&self, role: &str) -> bool {
+        let entries = self.latest_reports(Instant::now());
+        let reports = entries
+            .iter()
+            .filter_map(|entry| entry.report.local_readers.as_ref());
+        let readers = reports.flat_map(|report| &report.readers);
+        readers.flat_map(|reader| &reader.roles).any(|own| own == role)
+    }
+
     /// Returns what the hosts report about an environment with this cause.
     pub(super) fn laggards_with(
         &self,

@@ -15,7 +15,9 @@ use cfgstore_common::person::USER_PREFIX;
 use cfgstore_host::host::mirror::Mirror;
 use cfgstore_join::{HOST_USER_PREFIX, Node};
 use cfgstore_proto::cfgstore::v1::SecretGrants;
-use cfgstore_store::{Auth, AuthCommand, Caller, Permission, PermissionKind, ROOT, prefix_range_end};
+use cfgstore_store::{
+    Auth, AuthCommand, Caller, Permission, PermissionKind, ROOT, RoleRevocation, prefix_range_end,
+};
 use tonic::{Code, Status};
 
 use super::wording::GrantError;
@@ -114,6 +116,15 @@ pub(super) async fn change_grants(
         }
     }
     Ok(())
+}
+
+/// Returns what the revocation of these grants takes from the roles of access rules.
+pub(super) fn revoked_offers(environment: &Name, revoked: &SecretGrants) -> Vec<RoleRevocation> {
+    let key = Grant::Offer.key(environment);
+    let roles = revoked.rule_roles.iter();
+    roles
+        .map(|role| RoleRevocation::of_range(role, &key, &Bytes::new()))
+        .collect()
 }
 
 /// After a revocation, fails if a user or an access rule still reaches the secrets in another way.

@@ -111,8 +111,9 @@ impl SecretsService {
         // deletion.
         let environment: Name = params.environment.parse().map_err(variable_error)?;
         // After a restore, a host may hold on to an environment and a grant that the backup lacks.
-        let may_have_grants = !self.hosts.holds(&environment).is_empty()
-            || grants::list_grants(state.auth(), &environment) != pb::SecretGrants::default();
+        let is_held = !self.hosts.holds(&environment).is_empty();
+        let may_have_grants =
+            is_held || grants::list_grants(state.auth(), &environment) != pb::SecretGrants::default();
         if !(params.revoke && may_have_grants) {
             parse_existing_environment(&state, &params.environment)?;
         }
@@ -122,8 +123,15 @@ impl SecretsService {
             let verb = if params.revoke { "revoke" } else { "grant" };
             request.describe(|_| format!("environment {environment}, {verb} {wanted:?}"));
             let caller = request.caller();
+            let mut stored = wanted.clone();
+            if params.revoke && is_held {
+                // The backup may lack the role of an access rule too.
+                let is_lost =
+                    |role: &str| state.auth().role(role).is_none() && self.hosts.has_rule_with(role);
+                stored.rule_roles.retain(|role| !is_lost(role));
+            }
             let changed =
-                grants::change_grants(&self.ctx, &caller, &environment, wanted, params.revoke).await;
+                grants::change_grants(&self.ctx, &caller, &environment, &stored, params.revoke).await;
             // Even after a failure, some of the grants may be gone.
             if params.revoke {
                 rotation = rotation::rotate_lost_keys(&self.ctx, state.auth(), CausedBy::Administrator).await;
@@ -132,6 +140,13 @@ impl SecretsService {
             if params.revoke {
                 let hosts = wanted.agents.iter().map(|user| (user.as_str(), &environment));
                 rotation::record_revocations(&self.ctx, hosts.collect()).await;
+                let offers = grants::revoked_offers(&environment, wanted);
+                rotation::record_role_revocations(&self.ctx, &offers).await;
+                // A host has lent its keys to such a role.
+                if is_held && !offers.is_empty() && rotation == pb::KeyRotation::default() {
+                    let environments = [environment.clone()].into();
+                    rotation = rotation::rotate_keys(&self.ctx, environments, CausedBy::Administrator).await;
+                }
             }
             // A change of roles creates no revision. An empty commit adds one, so that `wait_for_mirror_header` below
             // can wait until the mirror has the new keys. Its error is ignored, because a full store must not prevent a

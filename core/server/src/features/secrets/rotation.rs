@@ -10,7 +10,7 @@ use std::time::Duration;
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::master::lines;
 use cfgstore_proto::cfgstore::v1::KeyRotation;
-use cfgstore_store::{Auth, Caller, Command, State, Txn, record_revocation};
+use cfgstore_store::{Auth, Caller, Command, Put, RoleRevocation, State, Txn, record_revocation};
 use tonic::Status;
 
 use super::keys::{MAX_DATA_KEYS, append_line, commit_key_records, contention_error};
@@ -93,7 +93,7 @@ pub(crate) async fn rotate_lost_keys(ctx: &Context, before: &Auth, caused_by: Ca
 }
 
 /// Tells the hosts of a restored store that these users have lost these environments. A host cannot tell that from a
-/// grant that the backup lacks. A failure is only logged, because a full store must not prevent a revocation.
+/// grant that the backup lacks.
 pub(super) async fn record_revocations(ctx: &Context, revoked: Vec<(&str, &Name)>) {
     let state = ctx.member.state();
     // A host without a user is refused altogether.
@@ -101,7 +101,17 @@ pub(super) async fn record_revocations(ctx: &Context, revoked: Vec<(&str, &Name)
         .iter()
         .filter(|(user, _)| state.auth().user(user).is_some());
     let records = Vec::from_iter(existing.map(|(user, name)| record_revocation(user, name.as_str())));
-    if state.ancestors().is_empty() || records.is_empty() {
+    write_revocations(ctx, records).await;
+}
+
+/// Does the same for the roles of their access rules.
+pub(crate) async fn record_role_revocations(ctx: &Context, revoked: &[RoleRevocation]) {
+    write_revocations(ctx, revoked.iter().map(RoleRevocation::record).collect()).await;
+}
+
+/// A failure is only logged, because a full store must not prevent a revocation.
+async fn write_revocations(ctx: &Context, records: Vec<Put>) {
+    if ctx.member.state().ancestors().is_empty() || records.is_empty() {
         return;
     }
     let command = Command::ServerTxn(Txn {
@@ -111,7 +121,7 @@ pub(super) async fn record_revocations(ctx: &Context, revoked: Vec<(&str, &Name)
     let proposed = Box::pin(ctx.propose(Caller::internal(), command));
     if !matches!(tokio::time::timeout(TIMEOUT, proposed).await, Ok(Ok(_))) {
         tracing::warn!(
-            "a host that was switched off during the restore may miss a revocation; repeat `cfgctl env revoke`"
+            "a host that holds on to variables since the restore may miss a revocation; repeat it"
         );
     }
 }
