@@ -10,6 +10,7 @@
 use std::ffi::c_char;
 
 use cfgstore_client::Result;
+use cfgstore_client::on_spare_stack;
 use cfgstore_client::paths::json;
 use cfgstore_local::Store;
 use cfgstore_local::flags::{FlagError, FlagErrorCode, FlagOutcome, VariantKind, parse_context};
@@ -91,12 +92,13 @@ fn evaluate<T>(
     convert: impl FnOnce(FlagOutcome) -> T,
 ) -> Result<T> {
     // No limit on the length applies here. `parse_context` reports a context that is too long as a fault of the flag.
-    let context = parse_context(bytes(
-        context.cast(),
-        length,
-        isize::MAX.cast_unsigned(),
-        "context",
-    )?);
+    let text = bytes(context.cast(), length, isize::MAX.cast_unsigned(), "context")?;
+    // A short text has few levels, and is parsed so quickly that a switch of stacks would count.
+    let context = if text.len() <= 32 {
+        parse_context(text)
+    } else {
+        on_spare_stack(|| parse_context(text))
+    };
     let flag = store.read().and_then(|guard| store.flag(&guard, name));
     let flag = flag.unwrap_or_else(|error| Err(FlagError::new(FlagErrorCode::General, error.message)));
     Ok(match (flag, context) {

@@ -17,7 +17,7 @@ use crate::error::cfgstore_error_t;
 use crate::fenced;
 use crate::result::cfgstore_result_t;
 use crate::status::cfgstore_status_t;
-use crate::store::{cfgstore_get, cfgstore_t, condition, key_argument, prefix_argument, value_argument};
+use crate::store::{cfgstore_get, cfgstore_t, condition, decodable_argument, key_argument, prefix_argument};
 
 /// The same as cfgstore_get().
 #[unsafe(no_mangle)]
@@ -86,7 +86,7 @@ pub unsafe extern "C" fn cfgstore_set(
     writing(error, || {
         let store = &handle(store, "store")?.store;
         let name = key_argument(name, name_length)?;
-        let json = value_argument(json, json_length)?;
+        let json = decodable_argument(json, json_length)?;
         let written = fenced::change(store, name, NameChange::Set(json), condition(if_revision)?)?;
         set(revision, written.revision);
         Ok(())

@@ -9,7 +9,7 @@ use crate::boundary::{handle, optional, out, reading, set, take, writing};
 use crate::error::cfgstore_error_t;
 use crate::lock::{cfgstore_lock_t, lock_options, named};
 use crate::status::cfgstore_status_t;
-use crate::store::{cfgstore_t, value_argument};
+use crate::store::{cfgstore_t, decodable_argument};
 
 /// One attempt at a job. It ends like a lock, and unless the job is completed by then, the job returns to the
 /// front of its queue. Free it with cfgstore_job_release().
@@ -32,7 +32,7 @@ pub unsafe extern "C" fn cfgstore_queue_put(
 ) -> cfgstore_status_t {
     writing(error, || {
         let (store, name) = named(store, name, name_length)?;
-        let value = value_argument(value, value_length)?;
+        let value = decodable_argument(value, value_length)?;
         store
             .client()
             .run(async |client| client.put_job(name, value).await.map(drop))

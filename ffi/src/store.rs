@@ -4,7 +4,8 @@ use std::ffi::{c_char, c_void};
 
 use bytes::Bytes;
 use cfgstore_client::paths::json;
-use cfgstore_client::{Error, ErrorKind, KeyValue, MAX_KEY_BYTES, Result, cause};
+use cfgstore_client::{Error, ErrorKind, KeyValue, MAX_KEY_BYTES, Result, cause, on_spare_stack};
+use cfgstore_local::encoding::{MAX_VALUE_BYTES, check_depth};
 use cfgstore_local::variable::hint_for_missing;
 use cfgstore_local::{Entry, NameChange, ReadGuard, Store};
 use cfgstore_server::embedded;
@@ -28,6 +29,7 @@ pub const CFGSTORE_ABSENT: i64 = 0;
 /// Maximum size of a value that the library sends. A server's limit is lower, by default 1.5 MiB for a whole
 /// request. A key may have 65536 bytes, including the prefix.
 pub const CFGSTORE_VALUE_BYTES_MAX: usize = 268435456;
+const _: () = assert!(CFGSTORE_VALUE_BYTES_MAX == MAX_VALUE_BYTES);
 
 /// An open store: one client, with a background thread that keeps its connection and its locks alive.
 /// Open one for the life of the program. Free it with cfgstore_close().
@@ -58,7 +60,7 @@ pub unsafe extern "C" fn cfgstore_open(
             options,
             reads,
         } = ParsedOptions::of(options.as_ref())?;
-        let opened = embedded::Store::open(&address, options)?;
+        let opened = on_spare_stack(|| embedded::Store::open(&address, options))?;
         store.give(cfgstore_t {
             store: Store::new(opened.client().clone(), reads, opened)?,
         });
@@ -310,9 +312,16 @@ pub(crate) fn value_argument(value: *const c_void, length: usize) -> Result<Byte
     bytes(value, length, CFGSTORE_VALUE_BYTES_MAX, "value").map(Bytes::copy_from_slice)
 }
 
-/// Like [`value_argument`], but refuses broken JSON, which readers would take for a string.
-pub(crate) fn json_or_text_argument(value: *const c_void, length: usize) -> Result<Bytes> {
+/// Like [`value_argument`], for a value that readers decode. Refuses JSON that is nested too deeply.
+pub(crate) fn decodable_argument(value: *const c_void, length: usize) -> Result<Bytes> {
     let value = value_argument(value, length)?;
+    check_depth(&value)?;
+    Ok(value)
+}
+
+/// Like [`decodable_argument`], but also refuses broken JSON, which readers would take for a string.
+pub(crate) fn json_or_text_argument(value: *const c_void, length: usize) -> Result<Bytes> {
+    let value = decodable_argument(value, length)?;
     if is_broken_json(&value) {
         let message = cause!("the value begins like JSON, but is not valid JSON").hint(
             "escape the quotes, backslashes and control characters in its strings; to store it as it is, use \

@@ -152,5 +152,5 @@ fn wrong_type_error(name: &[u8], value: &[u8], wanted: &str) -> Error {
 }
 
 fn quoted_name(name: &[u8]) -> String {
-    format!("{:?}", String::from_utf8_lossy(name))
+    cfgstore_common::quoted_key(name)
 }

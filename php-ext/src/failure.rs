@@ -51,6 +51,10 @@ impl Failure {
         Failure::internal(text.unwrap_or("panic without a message"))
     }
 
+    pub fn encoding(message: String) -> Failure {
+        Failure::of_class(exceptions::ENCODING, message)
+    }
+
     pub fn internal(cause: &str) -> Failure {
         Failure::new(
             ErrorKind::Internal,

@@ -3,10 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use cfgstore_client::{Error, ErrorKind};
 use pyo3::prelude::*;
 
-use crate::errors::raised;
 use crate::exit::guard_against_thread_exit;
 use crate::gil_cell::GilCell;
 use crate::memo::Memo;
@@ -96,19 +94,13 @@ impl Cache {
         {
             return Ok(cached);
         }
-        let private = |value| Decoded {
-            value,
-            shared_bytes: None,
-        };
-        let decoded = value::decode(py, encoded)?;
-        let template = match Template::new(&decoded) {
-            Some(template) => Arc::new(template),
-            None if frozen => return Err(too_deep(py)),
-            None => return Ok(private(decoded)),
-        };
+        let template = Arc::new(Template::new(&value::decode(py, encoded)?));
         let value = template.copy(py, frozen)?;
         let Some(serial) = serial else {
-            return Ok(private(value));
+            return Ok(Decoded {
+                value,
+                shared_bytes: None,
+            });
         };
         let is_shared = frozen || matches!(*template, Template::Scalar(_));
         let slot = Slot {
@@ -168,9 +160,4 @@ impl Slots {
         self.size_bytes += size_bytes;
         self.by_key.insert(key.into(), slot);
     }
-}
-
-fn too_deep(py: Python<'_>) -> PyErr {
-    let message = "the value is nested too deeply to be frozen; read it without frozen=True";
-    raised(py, &Error::new(ErrorKind::TooLarge, message))
 }

@@ -10,6 +10,7 @@ mod caller;
 mod client;
 mod detach;
 mod dropped;
+mod encode;
 mod entry;
 mod errors;
 mod exit;
@@ -186,7 +187,7 @@ fn open(
         .set_layers(layers, merge, &mut options.prefix)
         .into_python(py)?;
     let store = wait::waiting_untraced(py, move || {
-        let opened = embedded::Store::open(&address, options)?;
+        let opened = cfgstore_client::on_spare_stack(|| embedded::Store::open(&address, options))?;
         Store::new(opened.client().clone(), reads, opened)
     })?;
     Client::create(py, handle::Handle::new(store.into_python(py)?))

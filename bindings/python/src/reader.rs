@@ -93,7 +93,7 @@ impl Reader {
     /// The value is a copy that the caller may modify. With frozen=True it is a shared read-only value, whose
     /// cost does not depend on its size: objects are types.MappingProxyType, and arrays are tuples.
     ///
-    /// A frozen value is nested at most 256 deep. A value is decoded once, and cached until it changes. A client caches
+    /// A value is decoded once, and cached until it changes. A client caches
     /// at most 16,384 values and 16 MiB of JSON, whose objects take several times that much memory. A view or pinned
     /// client keeps up to 4 MiB more alive. all(), tree() and entry() do not use the cache. A sealed value is decrypted
     /// again at each read, so no plaintext is cached, and a released key is decoded at each read too.

@@ -36,10 +36,12 @@ class Cache(StoreTest):
         self.config.put("k", [2])
         self.assertEqual((frozen, self.config.get("k", frozen=True)), ({"a": ({"b": 1},)}, (2,)))
 
-    def test_a_deep_value_can_be_read_but_not_frozen(self):
-        self.config.put_bytes("k", b"[" * 300 + b"]" * 300)
-        self.assertIsInstance(self.config.get("k"), list)
-        self.assertRaises(cfgstore.TooLarge, self.config.get, "k", frozen=True)
+    def test_a_copy_keeps_each_container_in_its_place(self):
+        value = {"a": [[1], 2, {"b": [3], "c": {}}], "d": 4, "e": [[[5], [6]]] + [[number] for number in range(40)]}
+        self.config.put("k", value)
+        first, second = self.config.get("k"), self.config.get("k")
+        self.assertEqual((repr(first), repr(second)), (repr(value), repr(value)))
+        self.assertIsNot(first["e"][0][1], second["e"][0][1])
 
     def test_an_interrupted_decoding_is_not_cached_as_text(self):
         def interrupt(_frame, _event, _argument):

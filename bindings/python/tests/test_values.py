@@ -1,6 +1,9 @@
 """JSON in and out, and what is not JSON."""
 
 import base64
+import collections
+import enum
+import http
 import json
 import os
 
@@ -20,6 +23,27 @@ class Values(StoreTest):
     def test_json_is_what_other_languages_write(self):
         self.config.put("k", {"a": ["ü", 1]})
         self.assertEqual(self.config.get_bytes("k"), '{"a":["ü",1]}'.encode())
+
+    def test_the_text_is_that_of_the_module_json(self):
+        moved = collections.OrderedDict(a=1, b=2)
+        moved.move_to_end("a")
+        colour = enum.Enum("Colour", {"RED": "red"}, type=str).RED
+        keys = {None: 1, True: 2, 3: 3, 4.5: 4, 2**70: 5, http.HTTPStatus.OK: 6, colour: 7}
+        scalars = ["".join(map(chr, range(300))), 1e100, 1e-7, -0.0, -2**63, 2**63, http.HTTPStatus.OK, colour]
+        shared = [moved, keys, scalars, (), collections.namedtuple("Pair", "a b")(1, [])]
+        # The second value is long enough for its repeats to be copied.
+        for value in shared, [[shared, number, shared] for number in range(200)]:
+            self.config.put("k", value)
+            text = json.dumps(value, ensure_ascii=False, separators=(",", ":"))
+            self.assertEqual(self.config.get_bytes("k"), text.encode())
+
+    def test_a_deep_text_is_read_as_the_module_json_reads_it(self):
+        level = '[ {"a" : 1, "]\\"" : [-1.5e3, true, null, "\\u00fc{", {}, []], "a": 2, "z":\n'
+        text = level * 30 + "0" + "} , 7]" * 30
+        self.config.put_bytes("k", text.encode())
+        self.assertEqual(repr(self.config.get("k")), repr(json.loads(text)))
+        self.config.put_bytes("k", text[:-1].encode())
+        self.assertEqual(self.config.get("k"), text[:-1])
 
     def test_what_is_not_json_comes_back_as_it_is(self):
         for raw, value in [

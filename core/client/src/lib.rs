@@ -125,7 +125,7 @@ pub use settings::security::{PASSWORD_VARIABLE, SecuritySettings};
 pub use settings::selection::Selection;
 pub use settings::{cfgctl_variables, container, host, join_token, token, trust};
 pub use shell::shell_word;
-pub use sys::{ForkLocal, Timer, start_in_background};
+pub use sys::{ForkLocal, Timer, on_spare_stack, start_in_background};
 pub use transport::pin::{ANCESTORS_HEADER, ClusterPin, LEADER_HEADER};
 pub use transport::upstream;
 pub use violations::Violations;

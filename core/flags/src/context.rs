@@ -136,8 +136,12 @@ impl AttributeReader {
             }
             Shape::List(_) if depth == MAX_DEPTH => return Err(too_large_error()),
             Shape::List(items) => {
-                let items = items.map(|item| self.convert(&item, depth + 1));
-                Value::List(items.collect::<Result<_, _>>()?)
+                // `collect` would add several frames to each level of the recursion.
+                let mut values = Vec::new();
+                for item in items {
+                    values.push(self.convert(&item, depth + 1)?);
+                }
+                Value::List(values.into())
             }
             Shape::Object => Value::Object,
             Shape::Other => return Err(unsupported_type_error()),

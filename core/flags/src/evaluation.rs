@@ -29,39 +29,16 @@ pub(crate) struct Evaluation<'a, C> {
 
 impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
     /// Returns the value of a rule, or of a part of one.
+    ///
+    /// Each kind of rule has a function of its own, so that this recursion fits on a small stack.
     pub fn run(&mut self, rule: &'a Rule) -> Result<Value<'a>, FlagError> {
         match rule {
             Rule::Constant(value) => Ok(value.borrowed()),
-            Rule::List(rules) => Ok(Value::List(self.run_all(rules)?.into())),
-            Rule::Var(path, default) => {
-                // `default` has at most one rule, whose value replaces a missing attribute.
-                let default = default.first().map(|rule| self.run(rule)).transpose()?;
-                Ok(match (self.attribute(path)?, default) {
-                    (Value::Null, Some(default)) => default,
-                    (value, _) => value,
-                })
-            }
+            Rule::List(rules) => self.run_all(rules).map(|values| Value::List(values.into())),
+            Rule::Var(path, default) => self.run_var(path, default),
             Rule::Missing(paths, min_present) => self.run_missing(paths, min_present),
-            Rule::If(rules) => {
-                let (branches, otherwise) = rules.as_chunks();
-                for [condition, branch] in branches {
-                    if self.run(condition)?.is_truthy() {
-                        return self.run(branch);
-                    }
-                }
-                otherwise.first().map_or(Ok(Value::Null), |rule| self.run(rule))
-            }
-            // `and` stops at the first false value, and `or` at the first true one.
-            Rule::ShortCircuit(stop_at, rules) => {
-                let mut last = Value::Null;
-                for rule in rules {
-                    last = self.run(rule)?;
-                    if last.is_truthy() == *stop_at {
-                        break;
-                    }
-                }
-                Ok(last)
-            }
+            Rule::If(rules) => self.run_if(rules),
+            Rule::ShortCircuit(stop_at, rules) => self.run_until(*stop_at, rules),
             Rule::Fractional(arguments) => match &**arguments {
                 Rule::Constant(Value::List(constants)) => self.run_fractional(constants),
                 Rule::List(rules) => self
@@ -69,15 +46,52 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
                     .and_then(|values| self.run_fractional(&values)),
                 _ => Ok(Value::Null),
             },
-            // Most operators have two arguments, which need no allocation.
-            Rule::Call(operator, rules) if rules.len() == 2 => {
-                let arguments = [self.run(&rules[0])?, self.run(&rules[1])?];
-                self.apply_operator(operator, &arguments)
-            }
+            Rule::Call(operator, rules) if rules.len() == 2 => self.run_binary(operator, rules),
             Rule::Call(operator, rules) => self
                 .run_all(rules)
                 .and_then(|values| self.apply_operator(operator, &values)),
         }
+    }
+
+    /// `default` has at most one rule, whose value replaces a missing attribute.
+    #[inline]
+    fn run_var(&mut self, path: &str, default: &'a [Rule]) -> Result<Value<'a>, FlagError> {
+        let default = default.first().map(|rule| self.run(rule)).transpose()?;
+        Ok(match (self.attribute(path)?, default) {
+            (Value::Null, Some(default)) => default,
+            (value, _) => value,
+        })
+    }
+
+    #[inline]
+    fn run_if(&mut self, rules: &'a [Rule]) -> Result<Value<'a>, FlagError> {
+        let (branches, otherwise) = rules.as_chunks();
+        for [condition, branch] in branches {
+            if self.run(condition)?.is_truthy() {
+                return self.run(branch);
+            }
+        }
+        otherwise.first().map_or(Ok(Value::Null), |rule| self.run(rule))
+    }
+
+    /// `and` stops at the first false value, and `or` at the first true one.
+    #[inline]
+    fn run_until(&mut self, stop_at: bool, rules: &'a [Rule]) -> Result<Value<'a>, FlagError> {
+        let mut last = Value::Null;
+        for rule in rules {
+            last = self.run(rule)?;
+            if last.is_truthy() == stop_at {
+                break;
+            }
+        }
+        Ok(last)
+    }
+
+    /// Most operators have two arguments, which need no allocation.
+    #[inline]
+    fn run_binary(&mut self, operator: &Operator, rules: &'a [Rule]) -> Result<Value<'a>, FlagError> {
+        let arguments = [self.run(&rules[0])?, self.run(&rules[1])?];
+        self.apply_operator(operator, &arguments)
     }
 
     /// Applies an operator to the values of its arguments.
@@ -104,7 +118,12 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
     }
 
     fn run_all(&mut self, rules: &'a [Rule]) -> Result<Vec<Value<'a>>, FlagError> {
-        rules.iter().map(|rule| self.run(rule)).collect()
+        // `collect` would add several frames to each level of the recursion.
+        let mut values = Vec::with_capacity(rules.len());
+        for rule in rules {
+            values.push(self.run(rule)?);
+        }
+        Ok(values)
     }
 
     /// Records a step. The sentence is built only if somebody wants an explanation.

@@ -10,6 +10,7 @@
 //! A circuit breaker, which forked workers share, keeps web requests from waiting through an outage.
 
 mod breaker;
+pub mod encoding;
 pub mod environment;
 mod error;
 pub mod fence;

@@ -38,32 +38,35 @@ pub fn is_same(left: &[u8], right: &[u8]) -> bool {
         return true;
     }
     match (parse(left), parse(right)) {
-        (Some(left), Some(right)) => tokenize(left).eq(tokenize(right)),
+        (Some(left), Some(right)) => tokens(left).map(normalized).eq(tokens(right).map(normalized)),
         _ => false,
     }
 }
 
-/// Splits valid JSON into tokens for a comparison, and drops the white space. Each string is one token, with its
-/// escapes normalized. Every other character is a token of its own.
-fn tokenize(mut rest: &str) -> impl Iterator<Item = Cow<'_, str>> {
+/// Splits valid JSON into its scalars, brackets, commas and colons, and drops the white space.
+pub fn tokens(mut rest: &str) -> impl Iterator<Item = &str> {
     std::iter::from_fn(move || {
         rest = rest.trim_ascii_start();
-        let length = if rest.starts_with('"') {
+        let length = if rest.starts_with(['[', ']', '{', '}', ',', ':']) {
+            1
+        } else {
             let mut values = serde_json::Deserializer::from_str(rest).into_iter::<&RawValue>();
             values.next()?.ok()?.get().len()
-        } else {
-            1
         };
         let token;
         (token, rest) = rest.split_at_checked(length)?;
-
-        if token.contains('\\')
-            && let Some(text) = unquote(token)
-        {
-            return Some(quote(&text).into());
-        }
-        Some(token.into())
+        Some(token)
     })
+}
+
+/// Returns a token with the escapes that [`quote`] writes.
+fn normalized(token: &str) -> Cow<'_, str> {
+    if token.contains('\\')
+        && let Some(text) = unquote(token)
+    {
+        return quote(&text).into();
+    }
+    token.into()
 }
 
 /// Returns the text of a JSON string.

@@ -10,9 +10,9 @@ use crate::prefix::is_promotion_list;
 /// Maximum number of parts of a key.
 pub const MAX_PARTS: usize = 64;
 
-/// A key has more than [`MAX_PARTS`] parts.
+/// A key has more than [`MAX_PARTS`] parts. This has the start of the key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("key {0:?} has more than {MAX_PARTS} parts between slashes; {hint}", hint = Self::HINT)]
+#[error("the key that begins with {0:?} has more than {MAX_PARTS} parts between slashes; {hint}", hint = Self::HINT)]
 pub struct TooManyParts(pub String);
 
 impl TooManyParts {
@@ -74,7 +74,9 @@ impl<'k, V> Tree<'k, V> {
         let mut root = Tree::empty();
         for (key, _) in &entries {
             if split_key(key).nth(MAX_PARTS).is_some() {
-                return Err(TooManyParts(String::from_utf8_lossy(key).into_owned()));
+                return Err(TooManyParts(
+                    String::from_utf8_lossy(key).chars().take(60).collect(),
+                ));
             }
             split_key(key).fold(&mut root, Tree::child);
         }

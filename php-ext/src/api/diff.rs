@@ -1,8 +1,8 @@
 //! Differences between two revisions.
 
 use bytes::Bytes;
-use cfgstore_client::KeyDifference;
 use cfgstore_client::documents::{Value, diff};
+use cfgstore_client::{KeyDifference, on_spare_stack};
 use cfgstore_local::Writes;
 use ext_php_rs::class::RegisteredClass;
 use ext_php_rs::php_enum;
@@ -100,7 +100,7 @@ pub fn of_rollback(session: &Session, key: &[u8], is_prefix: bool, revision: i64
 
 fn of_keys(session: &Session, keys: Vec<KeyDifference>) -> Vec<Difference> {
     keys.into_iter()
-        .flat_map(|changed| of_key(session.relative(&changed.key), changed))
+        .flat_map(|changed| on_spare_stack(|| of_key(session.relative(&changed.key), changed)))
         .collect()
 }
 

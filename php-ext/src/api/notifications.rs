@@ -1,7 +1,7 @@
 //! Notification rules, and the notifications that could not be delivered.
 
 use bytes::Bytes;
-use cfgstore_client::{NotificationKind, NotificationRule, NotificationTarget};
+use cfgstore_client::{NotificationKind, NotificationRule, NotificationTarget, on_spare_stack};
 use ext_php_rs::class::RegisteredClass;
 use ext_php_rs::php_enum;
 use ext_php_rs::types::Zval;
@@ -126,13 +126,16 @@ pub fn set(
     kinds: Vec<NotificationKind>,
     values: bool,
 ) -> Result {
-    let target = serde_json::from_slice(target)
-        .map_err(|error| invalid(format!("the notification target is invalid: {error}")))?;
+    let target = on_spare_stack(|| -> Result<_> {
+        let target = serde_json::from_slice(target)
+            .map_err(|error| invalid(format!("the notification target is invalid: {error}")))?;
+        Ok(NotificationTarget::from_json(&target)?)
+    })?;
     let rule = NotificationRule {
         name: rule_name(name)?.to_owned(),
         prefix: session.scope.prefixed(prefix),
         kinds,
-        target: NotificationTarget::from_json(&target)?,
+        target,
         values,
     };
     session.run(async |client| client.set_notification(&rule).await)

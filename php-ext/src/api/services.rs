@@ -14,6 +14,7 @@ mod watch;
 
 use std::cell::RefCell;
 
+use cfgstore_client::on_spare_stack;
 use cfgstore_client::services::{Query, Registration, ServiceChange};
 use cfgstore_client::{Client, Result as ClientResult};
 use cfgstore_local::services::{check_query, parse_health, to_json};
@@ -175,16 +176,20 @@ impl Services {
                 "id": utf8_argument("id", id.0)?,
                 "address": utf8_argument("address", address.0)?,
             });
+            let mut encoded = Vec::new();
             for (field, array) in [("check", check.0), ("meta", meta.0), ("weights", weights.0)] {
-                let Some(Array(array)) = array else { continue };
-                let value: Value = serde_json::from_slice(&json::encode(array)?)
-                    .map_err(|error| invalid(format!("${field} is not valid: {error}")))?;
-                // PHP cannot tell an empty map from an empty list, so an empty array is left out.
-                if value != json!([]) {
-                    fields[field] = value;
+                if let Some(Array(array)) = array {
+                    encoded.push((field, json::encode(array)?));
                 }
             }
-            let registration = Registration::from_value(fields)?;
+            let registration = on_spare_stack(|| -> Result<_> {
+                // PHP cannot tell an empty map from an empty list, so an empty array is left out.
+                for (field, json) in encoded.iter().filter(|(_, json)| *json != "[]") {
+                    fields[*field] = serde_json::from_slice::<Value>(json)
+                        .map_err(|error| invalid(format!("${field} is not valid: {error}")))?;
+                }
+                Ok(Registration::from_value(fields)?)
+            })?;
             self.change_instance(async |client| client.register_service(&registration).await)
         })
     }

@@ -12,6 +12,7 @@ use std::hash::BuildHasher;
 use std::mem::ManuallyDrop;
 use std::ops::Range;
 
+use cfgstore_client::on_spare_stack;
 use ext_php_rs::ffi;
 use ext_php_rs::types::Zval;
 use foldhash::fast::FixedState;
@@ -72,7 +73,7 @@ impl ValueLayout {
         // touch much more memory.
         layout.parts.reserve(bytes.len() / 6);
         layout.text.reserve(bytes.len());
-        layout.deserialize(&mut reader).and_then(|()| reader.end()).ok()?;
+        on_spare_stack(|| layout.deserialize(&mut reader).and_then(|()| reader.end())).ok()?;
         Some(layout)
     }
 
@@ -80,7 +81,7 @@ impl ValueLayout {
     pub fn of_value(value: &Zval) -> ValueLayout {
         let is_utf8 = false;
         let mut layout = ValueLayout::new(is_utf8);
-        layout.add_value(value);
+        on_spare_stack(|| layout.add_value(value));
         layout
     }
 
@@ -102,7 +103,7 @@ impl ValueLayout {
         };
         let mut value = zval::simple(ffi::IS_UNDEF);
         // SAFETY: the caller provides the memory that the parts need.
-        unsafe { placer.place_next(&mut value) };
+        on_spare_stack(|| unsafe { placer.place_next(&mut value) });
         assert_eq!(placer.next_free.addr() - memory.addr(), self.size_bytes);
         ManuallyDrop::into_inner(value)
     }

@@ -3,6 +3,8 @@
 use std::mem::ManuallyDrop;
 
 use bytes::Bytes;
+use cfgstore_client::ErrorKind;
+use cfgstore_local::encoding::Repeats;
 use ext_php_rs::ffi;
 use ext_php_rs::types::Zval;
 
@@ -12,12 +14,58 @@ use crate::failure::{Failure, Result};
 
 /// Encodes a value as JSON. This runs PHP code if the value contains a `JsonSerializable`.
 pub fn encode(value: &Zval) -> Result<Bytes> {
+    let mut for_c = RepeatsForC::new();
     // SAFETY: `cfg_encode` returns null or a string that the caller must release.
-    unsafe {
-        let text = protect(|| sys::cfg_encode(value))?;
-        let json = Bytes::copy_from_slice(zval::bytes(text.as_ref().ok_or(Failure::Pending)?));
+    let json = unsafe {
+        let text = protect(|| sys::cfg_encode(value, (&raw mut for_c).cast()))?;
+        let json = for_c
+            .repeats
+            .expand(zval::bytes(text.as_ref().ok_or(Failure::Pending)?));
         ffi::ext_php_rs_zend_string_release(text);
-        Ok(json)
+        json
+    };
+    json.map_err(|error| match error.kind {
+        ErrorKind::InvalidArgument => Failure::encoding(error.to_string()),
+        _ => error.into(),
+    })
+}
+
+/// [`Repeats`] with its methods. `encode.c` declares the functions as `struct repeats`.
+#[repr(C)]
+struct RepeatsForC {
+    position: extern "C" fn(&RepeatsForC, usize) -> usize,
+    remember: extern "C" fn(&mut RepeatsForC, usize, usize, usize) -> bool,
+    forget: extern "C" fn(&mut RepeatsForC, usize),
+    omit: extern "C" fn(&mut RepeatsForC, usize, usize) -> bool,
+    fits: extern "C" fn(&RepeatsForC, usize) -> bool,
+    repeats: Repeats,
+}
+
+impl RepeatsForC {
+    fn new() -> RepeatsForC {
+        extern "C" fn position(this: &RepeatsForC, written: usize) -> usize {
+            this.repeats.position(written)
+        }
+        extern "C" fn remember(this: &mut RepeatsForC, address: usize, start: usize, written: usize) -> bool {
+            this.repeats.remember(address, start, written)
+        }
+        extern "C" fn forget(this: &mut RepeatsForC, written: usize) {
+            this.repeats.forget(written);
+        }
+        extern "C" fn omit(this: &mut RepeatsForC, address: usize, written: usize) -> bool {
+            this.repeats.omit(address, written)
+        }
+        extern "C" fn fits(this: &RepeatsForC, written: usize) -> bool {
+            this.repeats.check_size(written).is_ok()
+        }
+        RepeatsForC {
+            position,
+            remember,
+            forget,
+            omit,
+            fits,
+            repeats: Repeats::default(),
+        }
     }
 }
 

@@ -75,7 +75,7 @@ unsafe extern "C" {
     pub fn cfg_array_insert(array: &mut ZendHashTable, key: *const u8, length: usize, value: &Zval);
     pub safe fn cfg_enum_value(value: &Zval) -> Option<&Zval>;
     pub fn cfg_string_value(object: &Zval, result: &mut Zval);
-    pub fn cfg_encode(value: *const Zval) -> *mut ZendStr;
+    pub fn cfg_encode(value: *const Zval, repeats: *mut c_void) -> *mut ZendStr;
     pub fn cfg_decode(value: *mut Zval, bytes: *const u8, length: usize) -> bool;
     pub safe fn cfg_string_size(length: usize) -> usize;
     pub fn cfg_place_string(

@@ -3,6 +3,7 @@
 //! A [`CompiledFlag`] keeps each of a flag's possible results (its variants) as a ready PHP value. [`ContextValue`]
 //! lets the flag's rules read the context that the script has passed, without converting it first.
 
+use cfgstore_client::on_spare_stack;
 use cfgstore_local::flags::{Context, Flag, FlagError, FlagOutcome, MAX_CONTEXT_BYTES, Shape, VariantKind};
 use ext_php_rs::ffi;
 use ext_php_rs::types::Zval;
@@ -23,7 +24,8 @@ pub struct CompiledFlag {
 
 impl CompiledFlag {
     pub(super) fn new(name: &[u8], definition: &[u8], outlives_request: bool) -> Result<CompiledFlag> {
-        let flag = Flag::compile(name, definition).map_err(|invalid| FlagError::from(&invalid));
+        let flag =
+            on_spare_stack(|| Flag::compile(name, definition)).map_err(|invalid| FlagError::from(&invalid));
         let variants = flag.iter().flat_map(Flag::variants);
         let variants = variants.map(|variant| Value::decode(variant.json.as_bytes(), outlives_request, None));
         let mut compiled = CompiledFlag {

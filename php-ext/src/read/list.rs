@@ -15,6 +15,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use cfgstore_client::environment::without_variables;
+use cfgstore_client::on_spare_stack;
 use cfgstore_client::paths::prefix::{self, PROMOTION_LIST_MEMBER, is_open_ended, is_promotion_name};
 use cfgstore_client::paths::tree::{Members, Nested, Tree};
 use cfgstore_client::paths::{Place, TreePlaces, path};
@@ -444,7 +445,8 @@ fn build_array(values: &Values, prefix: &[u8], shape: Shape) -> Result<Zval> {
 pub fn nest_by_slashes<'a>(values: impl Iterator<Item = (&'a [u8], Shared)>) -> Result<Zval> {
     let values = Vec::from_iter(values);
     let tree = Tree::of(values.iter().map(|(key, value)| (*key, &**value)));
-    let nested = tree.map_err(cfgstore_client::Error::from)?.nest(&members_of);
+    let tree = tree.map_err(cfgstore_client::Error::from)?;
+    let nested = on_spare_stack(|| tree.nest(&members_of));
     protect(|| to_array(&nested))
 }
 

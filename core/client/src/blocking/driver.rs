@@ -17,7 +17,7 @@ use crate::fork::Identity;
 use crate::settings::address::Address;
 use crate::settings::options::Options;
 use crate::settings::trust;
-use crate::sys::{self, ForkLocal};
+use crate::sys::{self, ForkLocal, on_spare_stack};
 use crate::transport::{frames, interrupt};
 
 #[derive(Debug)]
@@ -114,13 +114,13 @@ impl Driver {
     pub fn run<T>(&self, call: impl AsyncFnOnce(Client) -> Result<T>) -> Result<T> {
         let session = self.session()?;
         let client = session.client.clone();
-        session.block_on(async { call(client).await })
+        session.block_on(async || call(client).await)
     }
 
     /// Runs a future to completion. In mode `NoThread`, this also runs other ready tasks. Inside
     /// [`interruptible`](super::interruptible), the program's signal handlers can run during the wait.
-    pub fn block_on<T>(&self, future: impl Future<Output = Result<T>>) -> Result<T> {
-        self.session()?.block_on(future)
+    pub fn block_on<T>(&self, call: impl AsyncFnOnce() -> Result<T>) -> Result<T> {
+        self.session()?.block_on(call)
     }
 
     /// Returns the runtime that keeps running between calls, if this mode has one.
@@ -133,9 +133,13 @@ impl Driver {
 }
 
 impl Session {
-    fn block_on<T>(&self, future: impl Future<Output = Result<T>>) -> Result<T> {
+    fn block_on<T>(&self, call: impl AsyncFnOnce() -> Result<T>) -> Result<T> {
         let mut result = None;
-        self.finish(Box::pin(async { result = Some(future.await) }))?;
+        let slot = &mut result;
+        // A future may be larger than the caller's stack, so it is created and polled on the spare one.
+        self.finish(on_spare_stack(move || {
+            Box::pin(async move { *slot = Some(call().await) })
+        }))?;
         result.expect("the future has finished")
     }
 
@@ -171,7 +175,7 @@ impl Session {
     }
 
     fn drive<T>(&self, future: impl Future<Output = T>) -> T {
-        frames::with_blocking_waits(|| match &self.runner {
+        let run = || match &self.runner {
             Runner::OnCall(runtime) => runtime.block_on(async {
                 // A connection with frames has no task, and notices by itself that it is closed.
                 if runtime.metrics().num_alive_tasks() > 0 {
@@ -180,7 +184,8 @@ impl Session {
                 future.await
             }),
             Runner::Background(background) => background.handle.block_on(future),
-        })
+        };
+        on_spare_stack(|| frames::with_blocking_waits(run))
     }
 }
 

@@ -105,7 +105,7 @@ impl Lock {
         if driver.mode() == Mode::BackgroundThread && Instant::now() < inner.valid_until() {
             return inner.check();
         }
-        driver.block_on(inner.confirm())
+        driver.block_on(async || inner.confirm().await)
     }
 
     /// Releases the lock and waits for confirmation. Fails with [`LockLost`](crate::ErrorKind::LockLost) if the
@@ -113,18 +113,21 @@ impl Lock {
     pub fn release(&mut self) -> Result<()> {
         let driver = self.driver.clone();
         let inner = self.own()?;
-        driver.block_on(inner.release())
+        driver.block_on(async || inner.release().await)
     }
 
     /// See [`crate::Lock::upgrade`].
     pub fn upgrade(&mut self, wait: Duration) -> Result<()> {
         let driver = self.driver.clone();
-        let upgraded = driver.block_on(self.own()?.upgrade(wait));
+        let inner = self.own()?;
+        let upgraded = driver.block_on(async || inner.upgrade(wait).await);
         if upgraded
             .as_ref()
             .is_err_and(|error| error.kind == ErrorKind::Canceled)
         {
-            let _ = self.own().map(|inner| driver.block_on(inner.withdraw_upgrade()));
+            let _ = self
+                .own()
+                .map(|inner| driver.block_on(async || inner.withdraw_upgrade().await));
         }
         upgraded
     }
@@ -132,7 +135,8 @@ impl Lock {
     /// See [`crate::Lock::downgrade`].
     pub fn downgrade(&mut self) -> Result<()> {
         let driver = self.driver.clone();
-        driver.block_on(self.own()?.downgrade())
+        let inner = self.own()?;
+        driver.block_on(async || inner.downgrade().await)
     }
 
     fn own(&mut self) -> Result<&mut lock::Lock> {
@@ -158,7 +162,7 @@ impl Drop for Lock {
             // finish.
             let _ = self
                 .driver
-                .block_on(async { Ok(timeout(RELEASE_ON_DROP_TIMEOUT, inner.release()).await.is_ok()) });
+                .block_on(async || Ok(timeout(RELEASE_ON_DROP_TIMEOUT, inner.release()).await.is_ok()));
             return;
         }
         let background = self.driver.background();

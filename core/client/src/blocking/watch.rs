@@ -12,6 +12,7 @@ use super::{Mode, refuse_inside_a_runtime};
 use crate::calls::watch::{ChangeBatch, WatchOptions};
 use crate::error::Result;
 use crate::fork::Identity;
+use crate::sys::on_spare_stack;
 use background::BackgroundWatch;
 use on_call::OnCallWatch;
 
@@ -34,7 +35,7 @@ enum Inner {
 
 impl Watch {
     pub(super) fn new(driver: Arc<Driver>, options: WatchOptions) -> Result<Watch> {
-        let inner = Inner::new(&driver, options.clone())?;
+        let inner = on_spare_stack(|| Inner::new(&driver, options.clone()))?;
         Ok(Watch {
             driver,
             options,
@@ -91,7 +92,7 @@ impl Watch {
                     std::mem::forget(inherited);
                 }
                 self.owner = current;
-                Inner::new(&self.driver, self.options.clone())?
+                on_spare_stack(|| Inner::new(&self.driver, self.options.clone()))?
             }
         };
         Ok(self.inner.insert(inner))

@@ -6,6 +6,7 @@ mod inherited;
 mod library;
 mod poll;
 mod process;
+mod stack;
 
 pub(crate) use daemon::Starter;
 pub use daemon::start_in_background;
@@ -14,6 +15,7 @@ pub(crate) use library::current_object_path;
 pub use poll::Timer;
 pub(crate) use poll::ready;
 pub(crate) use process::{User, host_name, other_owner, with_fs_user, with_signals_blocked};
+pub use stack::on_spare_stack;
 
 use std::fs::File;
 use std::io;

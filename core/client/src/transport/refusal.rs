@@ -133,6 +133,13 @@ impl Failure {
             _ if self.needs_login() => "",
             _ if self.is(EtcdError::NoSpace) => NO_SPACE_ADVICE,
             _ if self.code == Some(ErrorCode::MemberStalled) => "a member is stalled: run `cfgctl doctor`",
+            _ if self.is(EtcdError::TooLarge) || etcd::is_size_error(&self.text) => {
+                "store less under one key, or change fewer keys at once; the limit for a request is the members' \
+                 --max-request-bytes, by default 1.5 MiB"
+            }
+            _ if self.is(EtcdError::TooManyOperations) => {
+                "change fewer keys at once; the limit is the members' --max-txn-ops, by default 128"
+            }
             // Unlike etcd's messages, ours name the permission or the limit, and general advice could mislead.
             ErrorKind::Denied | ErrorKind::Exhausted if of_text(&self.text).is_none() => "",
             kind => advice(kind),

@@ -5,7 +5,7 @@ use std::sync::{Arc, RwLock};
 
 use bytes::Bytes;
 use cfgstore_client::seal::is_envelope;
-use cfgstore_client::{Error, ErrorKind, Result};
+use cfgstore_client::{Error, ErrorKind, Result, on_spare_stack};
 use cfgstore_flags::{FOLDER, Flag, FlagError, FlagErrorCode, MAX_DEFINITION_BYTES};
 
 use super::{ReadGuard, Store};
@@ -44,7 +44,7 @@ impl FlagCache {
             return compiled.clone();
         }
 
-        let compiled = Flag::compile(&key[FOLDER.len()..], &definition);
+        let compiled = on_spare_stack(|| Flag::compile(&key[FOLDER.len()..], &definition));
         let compiled = compiled
             .map(Arc::new)
             .map_err(|invalid| FlagError::from(&invalid));

@@ -9,11 +9,13 @@ use super::{ReadGuard, Store};
 const RECENT_READS: usize = 4_096;
 
 /// Remembers hashes of the latest reads, so that a repeated one takes no lock.
-pub(super) struct RecentReads([AtomicU64; RECENT_READS]);
+pub(super) struct RecentReads(Box<[AtomicU64; RECENT_READS]>);
 
 impl RecentReads {
-    pub fn new() -> Box<RecentReads> {
-        Box::new(RecentReads([const { AtomicU64::new(0) }; RECENT_READS]))
+    pub fn new() -> RecentReads {
+        // An array would be built on the caller's stack, which may be small.
+        let slots: Box<[AtomicU64]> = (0..RECENT_READS).map(|_| AtomicU64::new(0)).collect();
+        RecentReads(slots.try_into().expect("the length is that of the array"))
     }
 
     /// Returns the slot of a name, and the value that it has after a read at this position.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use cfgstore_client::environment::{MAX_VARIABLES, without_variables};
 use cfgstore_client::paths::{Place, TreePlaces, tree};
-use cfgstore_client::{Error, ErrorKind, KeyValue, Range, RangeResult, Result, cause};
+use cfgstore_client::{Error, ErrorKind, KeyValue, Range, RangeResult, Result, cause, on_spare_stack};
 use cfgstore_mirror::KeyPrefix;
 
 use super::layered::LayeredReads;
@@ -71,7 +71,7 @@ impl Store {
             .kvs
             .iter()
             .map(|kv| (&kv.key[prefix.len()..], &kv.value[..]));
-        Ok((tree::to_json(entries)?, found.revision))
+        Ok((on_spare_stack(|| tree::to_json(entries))?, found.revision))
     }
 
     fn list(&self, guard: &ReadGuard, prefix: &[u8], limit: u32, shape: Shape) -> Result<RangeResult> {

@@ -139,7 +139,7 @@ pub(super) struct Shared {
     /// All layers, or else the prefix. Writes use these.
     pub all_layers: Box<Layers>,
     pub journal: Arc<SharedJournal>,
-    pub recent_reads: Box<RecentReads>,
+    pub recent_reads: RecentReads,
     pub value_watches: ForkLocal<Arc<Hub>>,
     max_staleness: Option<Duration>,
     /// Declared last, so that the connection closes before an in-process member stops.

@@ -12,6 +12,7 @@ use crate::blocking::pollable::Pollable;
 use crate::calls::watch::{ChangeBatch, Watch};
 use crate::error::Result;
 use crate::settings::options::LONGEST_WAIT;
+use crate::sys::on_spare_stack;
 
 /// Each watch has its own runtime. With a shared one, another call could drain the watch's socket, and an
 /// event loop waiting on that socket would miss the data.
@@ -54,7 +55,7 @@ impl OnCallWatch {
             if timeout.is_zero() && self.has_nothing_to_do() {
                 return Ok(None);
             }
-            self.drive(timeout);
+            on_spare_stack(|| self.drive(timeout));
         }
         let taken = self.watch.take();
         self.update();

@@ -16,12 +16,12 @@ use serde_json::Value;
 use super::wording::{CheckError, RegistrationError, invalid_registration};
 use super::{Health, Weights};
 use crate::error::{Error, Result};
+use crate::sys::on_spare_stack;
 
 /// Maximum size of a registration as JSON. Every host keeps a copy of most of it.
 pub const MAX_REGISTRATION_BYTES: usize = 16 << 10;
 const MAX_NAME_BYTES: usize = 128;
-/// The limit on the nesting of the JSON text. Decoding takes about 1 KiB of stack for each level, and a thread of musl
-/// has 128 KiB.
+/// The limit on the nesting of the JSON text.
 pub(super) const MAX_DEPTH: usize = 64;
 pub(super) const MAX_TAGS: usize = 64;
 pub(super) const MAX_CHECKS: usize = 8;
@@ -104,8 +104,10 @@ impl Registration {
         if cfgstore_paths::json::depth(&String::from_utf8_lossy(json)) > MAX_DEPTH {
             return Err(RegistrationError::TooDeep.into());
         }
-        let value = serde_json::from_slice(json).map_err(|error| invalid_registration(&error))?;
-        Registration::from_value(value)
+        on_spare_stack(|| {
+            let value = serde_json::from_slice(json).map_err(|error| invalid_registration(&error))?;
+            Registration::from_value(value)
+        })
     }
 
     /// Reads a JSON object. Its errors have no position, which would mislead a caller who wrote no JSON.

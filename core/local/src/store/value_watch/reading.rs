@@ -10,7 +10,7 @@ use bytes::Bytes;
 use cfgstore_client::paths::prefix::is_promotion_list;
 use cfgstore_client::paths::{json, tree};
 use cfgstore_client::seal::{Keyring, is_envelope};
-use cfgstore_client::{Error, ErrorKind, Result, StoreRevision};
+use cfgstore_client::{Error, ErrorKind, Result, StoreRevision, on_spare_stack};
 
 use super::name::{KeyStamps, WatchedName};
 use super::trigger::AnnouncedWrite;
@@ -224,7 +224,8 @@ impl ValueReading {
             }
         }
 
-        let json = tree::to_json(entries.iter().map(|(key, value)| (&key[..], &value[..])))?;
+        let json =
+            on_spare_stack(|| tree::to_json(entries.iter().map(|(key, value)| (&key[..], &value[..]))))?;
         self.value = Ok(Some(json.into()));
         self.entries = Some(entries);
         Ok(())
