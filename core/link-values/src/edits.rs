@@ -108,6 +108,7 @@ mod tests {
     fn a_record_of_version_1_is_read_and_one_of_an_unknown_version_is_ignored() {
         let stored = state("open", Some(57));
         assert!(stored.is_recorded("SIGNUP", RECORD_V1));
+        assert_eq!(stored.record("SIGNUP"), RECORD_V1);
         assert!(dotenv::has_edit_record(RECORD_V1, "SIGNUP"));
 
         let unknown = RECORD_V1.replace(" v1 ", " v10 ");

@@ -11,8 +11,10 @@ use std::time::Duration;
 use cfgstore_client::environment::Name;
 use cfgstore_links::Link;
 
-use crate::notes::{Event, Note, Notes, Stage, WORKER_START_TIMEOUT};
-use crate::{Cause, EnvironmentTag, Laggard, Processes, Remark, RemarkKind, edited_laggard, new_laggard};
+use crate::notes::{Event, Note, Notes, Stage, WORKER_RESTART_TIMEOUT, WORKER_START_TIMEOUT, WorkerStatus};
+use crate::{
+    Cause, EnvironmentTag, Laggard, Processes, Remark, RemarkKind, ValuesId, edited_laggard, new_laggard,
+};
 
 /// How long a missing worker is reported. The same limit applies to a note about a file that the server cannot see.
 const MAX_NOTE_AGE: Duration = Duration::from_secs(24 * 3_600);
@@ -53,6 +55,46 @@ pub fn unexpected_caches(notes: &[&Note], links: &[&Link]) -> Vec<Laggard> {
     found
 }
 
+/// Returns whether the process of a worker's note runs. The snapshot of the processes cannot know a worker that has
+/// started after it was taken, so such a worker counts as running.
+fn is_running(note: &Note, worker: &WorkerStatus, processes: &Processes, tag: EnvironmentTag) -> bool {
+    processes.has_record(worker.process, tag)
+        || (worker.stage == Stage::Starting && note.boot_ms >= processes.boot_ms)
+}
+
+/// Returns the queue workers that are in their first attempt after a change, and have not come up yet. Those in a later
+/// attempt are [`missing_workers`].
+pub fn starting_workers(notes: &[&Note], processes: &Processes, expected: ValuesId) -> Vec<Laggard> {
+    let mut by_name = BTreeMap::<&str, Laggard>::new();
+    for note in notes {
+        let Some(worker) = note.worker() else {
+            continue;
+        };
+        let is_starting = match worker.stage {
+            // A successor records its values just before it takes the note over.
+            Stage::Left => {
+                let mut all = processes.with_values();
+                note.age() < WORKER_RESTART_TIMEOUT
+                    && all.any(|(process, values)| process.id == worker.process && values == expected)
+            }
+            Stage::Starting => {
+                worker.is_awaited
+                    && worker.predecessor == Some(Stage::Left)
+                    && is_running(note, worker, processes, expected.tag)
+            }
+            Stage::Working | Stage::Failed => false,
+        };
+        if is_starting {
+            let first = Laggard {
+                process: worker.process,
+                ..new_laggard(Cause::Starting, &worker.name)
+            };
+            by_name.entry(&worker.name).or_insert(first).count += 1;
+        }
+    }
+    by_name.into_values().collect()
+}
+
 /// Returns the queue workers that have exited for a change or failed to start, and that no working successor has
 /// replaced.
 pub fn missing_workers(notes: &[&Note], processes: &Processes, tag: EnvironmentTag) -> Vec<Remark> {
@@ -62,16 +104,12 @@ pub fn missing_workers(notes: &[&Note], processes: &Processes, tag: EnvironmentT
             continue;
         };
 
-        // The snapshot of the processes cannot know a worker that has started after it was taken, so such a worker
-        // counts as running.
-        let is_running = processes.has_record(worker.process, tag)
-            || (worker.stage == Stage::Starting && note.boot_ms >= processes.boot_ms);
         // A worker in a crash loop is often seen running, in the middle of its next start. It still counts as
         // missing.
         let is_retry = worker.stage == Stage::Starting
             && matches!(worker.predecessor, Some(Stage::Starting | Stage::Failed))
-            && note.age() < WORKER_START_TIMEOUT;
-        if (is_running && !is_retry) || worker.stage == Stage::Working {
+            && (worker.is_awaited || note.age() < WORKER_START_TIMEOUT);
+        if (is_running(note, worker, processes, tag) && !is_retry) || worker.stage == Stage::Working {
             continue;
         }
 

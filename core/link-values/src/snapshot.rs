@@ -41,6 +41,11 @@ impl UsageSnapshot {
         let notes = remarks::notes_of_existing_links(&self.notes, environment, links);
 
         let mut laggards = self.laggards(expected, links.iter().copied());
+        let starting = remarks::starting_workers(&notes, &self.processes, expected);
+        let starting_count: u32 = starting.iter().map(|laggard| laggard.count).sum();
+        // These name the workers for which a container would only say that it waits.
+        laggards.retain(|laggard| starting.is_empty() || laggard.cause() != Cause::Starting);
+        laggards.extend(starting);
         laggards.extend(remarks::unexpected_caches(&notes, links));
         laggards.extend(remarks::undecided_edits(&notes));
 
@@ -51,7 +56,7 @@ impl UsageSnapshot {
         EnvironmentUsage {
             tag: expected.tag.0,
             values: stored.0,
-            current: self.count_current(expected),
+            current: self.count_current(expected).saturating_sub(starting_count),
             laggards,
             remarks,
         }

@@ -64,6 +64,12 @@ pub fn environment_entries<'a>(snapshot: &'a Snapshot, folder: &'a str) -> Resul
     entries.map_err(|error| from_mirror(&error))
 }
 
+/// Returns whether the host holds on to variables of an environment since a restore, or `None` if the snapshot lacks it.
+pub fn is_held(snapshot: &Snapshot, environment: &Name) -> Option<bool> {
+    let entry = snapshot.get(environment.folder().as_bytes()).ok()??;
+    Some(Declaration::parse(entry.value)?.held.is_some())
+}
+
 /// Returns a number that changes with the published variables below [`Name::folder`]. With `with_candidates`, it also
 /// changes with the values that a gradual release proposes for them.
 pub fn digest(snapshot: &Snapshot, folder: &str, with_candidates: bool) -> Result<u64> {
@@ -131,19 +137,11 @@ impl Source {
 
     /// Parses the result of [`environment_entries`], and adds the keyring of the open mirror.
     pub fn variables(&self, name: &Name, entries: &[Entry<'_>]) -> Result<Variables> {
-        let mut variables = Variables::parse(
+        Variables::parse(
             name,
             entries.iter().map(|entry| (entry.key, entry.value)),
             self.environment_keyring(name)?,
-        )?;
-        let folder_length = name.folder().len();
-        for entry in entries {
-            let variable = String::from_utf8_lossy(&entry.key[folder_length..]);
-            variables
-                .revisions
-                .insert(variable.into_owned(), entry.mod_revision);
-        }
-        Ok(variables)
+        )
     }
 
     /// Returns the variables that a program gets now, including the host's overrides, and the copy that they come from.
@@ -171,6 +169,16 @@ impl EnvironmentCopy {
             EnvironmentCopy::Saved(saved) => Ok(saved.digest),
         }
     }
+
+    /// Like [`Variables::editable`], for `variables` from this copy.
+    pub fn editable(&self, variables: &Variables) -> EditableVariables {
+        let folder = variables.name.folder();
+        let entries = match self {
+            EnvironmentCopy::Mirror(snapshot) => environment_entries(snapshot, &folder).unwrap_or_default(),
+            EnvironmentCopy::Saved(_) => Vec::new(),
+        };
+        variables.editable(&entries)
+    }
 }
 
 /// An environment before it is decrypted.
@@ -189,8 +197,6 @@ pub struct Variables {
     /// The environment.
     pub name: Name,
     declaration: Declaration,
-    /// The revision of each variable's last write. A saved copy has none.
-    revisions: BTreeMap<String, i64>,
 }
 
 fn not_found_error(name: &Name, problem: &str) -> Error {
@@ -230,7 +236,6 @@ impl Variables {
             keyring,
             name: name.clone(),
             declaration,
-            revisions: BTreeMap::new(),
         })
     }
 
@@ -265,12 +270,20 @@ impl Variables {
         self
     }
 
-    /// Returns the variables that an application's settings page can change.
-    pub fn editable(&self) -> EditableVariables {
+    /// Returns the variables that an application's settings page can change. The `entries` from which they were parsed
+    /// have their revisions. A saved copy has none.
+    pub fn editable(&self, entries: &[Entry<'_>]) -> EditableVariables {
+        let folder_length = self.name.folder().len();
         let mut editable = EditableVariables::new();
         for (name, stored) in &self.stored {
             if !self.overridden.contains(name) {
-                let state = StoredState::of(name, stored, self.revisions.get(name).copied());
+                let position =
+                    entries.binary_search_by_key(&name.as_bytes(), |entry| &entry.key[folder_length..]);
+                let state = StoredState::of(
+                    name,
+                    stored,
+                    position.ok().map(|index| entries[index].mod_revision),
+                );
                 editable.extend(state.map(|state| (name.clone(), state)));
             }
         }

@@ -290,7 +290,9 @@ impl CachedEnvironment {
         } else {
             let version = current_version()?;
             let variables = reader.with_folder_entries(&self.folder, |entries| {
-                Ok(store.source().variables(&self.name, entries)?)
+                let variables = store.source().variables(&self.name, entries)?;
+                let editable = variables.editable(entries);
+                Ok((variables, editable))
             })?;
             let origin = if Origin::is_needed(link) {
                 Some(Origin::from_mirror(store, &self.name)?)
@@ -321,8 +323,10 @@ impl CachedEnvironment {
             return Ok(only.clone());
         }
         let origin = Origin::is_needed(link).then(|| Origin::from_saved_copy(saved, &self.name));
+        let variables = Variables::from_saved_copy(&self.name, saved)?;
+        let editable = variables.editable(&[]);
         self.add_variable_set(
-            Variables::from_saved_copy(&self.name, saved)?,
+            (variables, editable),
             Vec::new(),
             StoredVersion::from_saved_copy(saved),
             origin,
@@ -335,7 +339,7 @@ impl CachedEnvironment {
     #[cold]
     fn add_variable_set(
         &self,
-        variables: Variables,
+        (variables, mut editable): (Variables, EditableVariables),
         canaries: Vec<i64>,
         version: StoredVersion,
         origin: Option<Origin>,
@@ -350,8 +354,8 @@ impl CachedEnvironment {
         };
         let overrides = self.files.overrides.borrow().clone();
         let mut variables = variables.overridden_by(&overrides)?;
-        let mut editable = variables.editable();
-        editable.retain(|name, _| !container.exempt.contains_key(name));
+        editable
+            .retain(|name, _| !variables.overridden.contains(name) && !container.exempt.contains_key(name));
         variables = variables.with_own_values(&container.exempt);
         if let Some(edits) = self.edits.borrow().as_ref() {
             variables = variables.with_own_values(&edits.values);

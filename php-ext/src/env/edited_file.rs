@@ -6,10 +6,11 @@
 //! | by a web request, if the variable is secret or protected | It is refused and undone. |
 //! | by a command, which may be a deployment that brings old values | It has no effect, and is logged. |
 //!
-//! An edit that stays makes the host outdated. A later write to the store *overrules* it, and the next web request that
-//! writes the file removes its line and its record.
+//! An edit that stays makes the host outdated. A later write to the store *overrules* it. If a web request then writes
+//! that line again, its user may have chosen the value anew, or may never have seen it. The file does not show which. So
+//! the write is refused, and the line is removed, after which a second save has only one meaning.
 
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -19,7 +20,7 @@ use cfgstore_client::blocking::{Client, Mode};
 use cfgstore_client::environment::Name;
 use cfgstore_client::paths::prefix::selects;
 use cfgstore_client::{Error, Options, ProtectionRule};
-use cfgstore_link_values::edits::find_applied_edits;
+use cfgstore_link_values::edits::{StoredState, find_applied_edits};
 use cfgstore_link_values::notes::{Event, Notes, file_version};
 use cfgstore_links::Link;
 use cfgstore_links::deployment::is_same_file;
@@ -41,8 +42,12 @@ pub enum Refusal {
     Protected(Vec<String>),
     /// The store has not said whether the variables are protected.
     UnknownProtection(Error),
-    /// The write has changed nothing, and may have been meant to choose these overruled values again.
-    Overruled(Vec<String>),
+    /// The write repeats overruled values.
+    Overruled {
+        names: Vec<String>,
+        /// The file's first text without their lines, if those can be removed.
+        cleaned: Option<String>,
+    },
     /// The record could not be written.
     NotRecorded(io::Error),
 }
@@ -52,6 +57,10 @@ pub struct WrittenFile {
     pub path: PathBuf,
     /// Its text before the script's first write. A script may empty a file, and then add its old lines again.
     first_text: String,
+    /// The same as bytes, or `None` if it did not exist.
+    first_bytes: Option<Vec<u8>>,
+    /// Whether that content has been put back.
+    is_reset: Cell<bool>,
     /// Its text before the present write.
     previous_text: String,
     /// The same as bytes, or `None` if it did not exist.
@@ -72,6 +81,8 @@ pub struct Edit<'a> {
     lines: BTreeMap<String, Option<String>>,
     /// The stored variables that the present write has given other values than the store has.
     edited: Vec<String>,
+    /// Those that have had another value than the store since before the script's first write.
+    repeated: Vec<String>,
     /// Whether any of `lines` is new since the script's first write.
     pub has_changed_lines: bool,
 }
@@ -95,6 +106,8 @@ impl WrittenFile {
     pub fn new(path: PathBuf) -> WrittenFile {
         WrittenFile {
             first_text: DirectReader.text_of(&path),
+            first_bytes: read_if_small(&path),
+            is_reset: Cell::new(false),
             path,
             previous_text: String::new(),
             previous_bytes: None,
@@ -104,10 +117,8 @@ impl WrittenFile {
 
     /// Remembers the present content, because a write follows.
     pub fn begin_write(&mut self) {
-        let metadata = self.path.metadata();
-        let is_small = metadata.is_ok_and(|file| file.is_file() && file.len() <= MAX_FILE_BYTES as u64);
         self.previous_text = DirectReader.text_of(&self.path);
-        self.previous_bytes = if is_small { fs::read(&self.path).ok() } else { None };
+        self.previous_bytes = read_if_small(&self.path);
     }
 
     pub fn has_existed(&self) -> bool {
@@ -115,10 +126,16 @@ impl WrittenFile {
     }
 
     /// Puts the previous content back. A new file stays, because the script may have just deleted the only other copy.
-    pub fn undo(&self) -> io::Result<()> {
-        self.previous_bytes
-            .as_ref()
-            .map_or(Ok(()), |bytes| fs::write(&self.path, bytes))
+    pub fn undo(&self, refusal: &Refusal) -> io::Result<()> {
+        let content = match refusal {
+            // A script that rebuilds the file line by line may stop here, and must not lose the remaining lines.
+            Refusal::Overruled { cleaned, .. } if !self.is_reset.replace(true) => cleaned
+                .as_ref()
+                .map(String::as_bytes)
+                .or(self.first_bytes.as_deref()),
+            _ => self.previous_bytes.as_deref(),
+        };
+        content.map_or(Ok(()), |bytes| fs::write(&self.path, bytes))
     }
 
     /// Compares the file with its earlier texts. Returns `None` unless it is among the application's `files`.
@@ -147,14 +164,17 @@ impl WrittenFile {
         });
         let lines = lines_of(&DirectReader);
 
-        let mut edited = Vec::new();
+        let (mut edited, mut repeated) = (Vec::new(), Vec::new());
         for (name, value) in &lines {
-            let is_new = first.get(name) != Some(value) && previous.get(name) != Some(value);
-            if is_new
-                && stored_values
-                    .get(name)
-                    .is_some_and(|stored| Some(stored) != value.as_ref())
+            if stored_values
+                .get(name)
+                .is_none_or(|stored| Some(stored) == value.as_ref())
             {
+                continue;
+            }
+            if first.get(name) == Some(value) {
+                repeated.push(name.clone());
+            } else if previous.get(name) != Some(value) {
                 edited.push(name.clone());
             }
         }
@@ -168,6 +188,7 @@ impl WrittenFile {
             has_changed_lines: lines != first,
             lines,
             edited,
+            repeated,
         })
     }
 }
@@ -192,6 +213,11 @@ impl Edit<'_> {
         }
         if let Some(names) = names_where(&|name| self.lines[name].is_none()) {
             return Some(Refusal::Computed(names));
+        }
+        let names = self.find_overruled();
+        if !names.is_empty() {
+            let cleaned = self.first_text_without(&names);
+            return Some(Refusal::Overruled { names, cleaned });
         }
         if self.edited.is_empty() {
             return None;
@@ -226,15 +252,17 @@ impl Edit<'_> {
             let Some(state) = self.stored.editable.get(name) else {
                 continue;
             };
-            let is_wanted = if self.edited.contains(name) {
-                applies
-            } else {
-                earlier_texts
-                    .iter()
-                    .any(|earlier| state.is_recorded(name, earlier))
-            };
-            if is_wanted && !state.is_recorded(name, &text) {
-                records += &state.record(name);
+            if self.edited.contains(name) {
+                if applies && !state.is_recorded(name, &text) {
+                    records += &state.record(name);
+                }
+            } else if let Some(last) = earlier_texts
+                .iter()
+                .flat_map(|earlier| records_in(earlier, name))
+                .last()
+                && records_in(&text, name).all(|record| record != last)
+            {
+                records.extend([last, "\n"]);
             }
         }
         if records.is_empty() {
@@ -249,38 +277,71 @@ impl Edit<'_> {
         file.sync_data()
     }
 
-    /// Removes the records that the store has overruled, and their lines if those still have other values. A page could
-    /// never choose such a value again, because its write would change nothing. Returns the names of the removed lines.
-    pub fn remove_overruled(&self) -> io::Result<Vec<String>> {
-        // Neither a saved copy nor the values of a canary show what the store has decided.
-        if self.stored.is_saved || !self.stored.canaries.is_empty() {
-            return Ok(Vec::new());
+    /// Neither a saved copy nor the values of a canary show what the store has decided.
+    fn knows_decisions(&self) -> bool {
+        !self.stored.is_saved && self.stored.canaries.is_empty()
+    }
+
+    /// Returns whether a `record` of a variable has no effect. One that is newer than this script's variables, as in a
+    /// worker of Octane, still has.
+    fn is_overruled(&self, name: &str, state: StoredState, record: &str) -> bool {
+        let is_older = revision_in(record) < revision_in(&state.record(name));
+        !state.is_recorded(name, record) && (is_older || self.stored.is_saved)
+    }
+
+    /// Returns the variables whose lines repeat an edit that the store has overruled.
+    fn find_overruled(&self) -> Vec<String> {
+        let present_text = DirectReader.text_of(&self.file);
+        let texts = [
+            &self.written.first_text,
+            &self.written.previous_text,
+            &present_text,
+        ];
+        let mut names = Vec::new();
+        for name in &self.repeated {
+            let mut records = texts.iter().flat_map(|text| records_in(text, name));
+            if let Some(state) = self.stored.editable.get(name)
+                && dotenv::has_edit_record(&self.written.first_text, name)
+                && records.all(|record| self.is_overruled(name, *state, record))
+            {
+                names.push(name.clone());
+            }
+        }
+        names
+    }
+
+    /// Returns the file's first text without the lines and records of some variables, if it is safe to remove them.
+    fn first_text_without(&self, names: &[String]) -> Option<String> {
+        let may_span_lines =
+            |name: &String| self.lines[name].as_ref().is_none_or(|value| value.contains('\n'));
+        if !self.knows_decisions() || names.iter().any(may_span_lines) {
+            return None;
+        }
+        let mut text = String::from_utf8(self.written.first_bytes.clone()?).ok()?;
+        for name in names {
+            text = self.without_assignment(&text, name)?;
+            text = without_lines(&text, |line| dotenv::has_edit_record(line, name));
+        }
+        Some(text)
+    }
+
+    /// Removes each overruled record whose line has a newer record, or is gone. Beside a line with the stored value, it
+    /// stays, because the next write to the store outdates that line.
+    pub fn remove_needless_records(&self) -> io::Result<()> {
+        if !self.knows_decisions() {
+            return Ok(());
         }
         let original = fs::read_to_string(&self.file)?;
-        let first_text = &self.written.first_text;
-        let (mut text, mut removed) = (original.clone(), Vec::new());
+        let mut text = original.clone();
         for (name, state) in &self.stored.editable {
-            if !dotenv::has_edit_record(first_text, name) {
+            if !dotenv::has_edit_record(&original, name) {
                 continue;
             }
-            // A record may also be newer than this script's variables, as in a worker of Octane.
-            let revision = revision_in(&state.record(name));
-            let is_record = |line: &str| dotenv::has_edit_record(line, name);
-            let is_overruled = |line: &str| !state.is_recorded(name, line) && revision_in(line) < revision;
-            text = without_lines(&text, |line| is_record(line) && is_overruled(line));
-
-            let mut records = first_text
-                .lines()
-                .chain(text.lines())
-                .filter(|line| is_record(line));
-            if records.all(is_overruled)
-                && let Some(Some(value)) = self.lines.get(name)
-                && self.stored_values.get(name) != Some(value)
-                && !value.contains('\n')
-                && let Some(shorter) = self.without_assignment(&text, name)
-            {
-                text = shorter;
-                removed.push(name.clone());
+            let is_overruled = |record: &str| self.is_overruled(name, *state, record);
+            if !self.lines.contains_key(name) || !records_in(&original, name).all(is_overruled) {
+                text = without_lines(&text, |line| {
+                    dotenv::has_edit_record(line, name) && is_overruled(line)
+                });
             }
         }
 
@@ -291,7 +352,7 @@ impl Edit<'_> {
             file.set_len(text.len() as u64)?;
             file.sync_data()?;
         }
-        Ok(removed)
+        Ok(())
     }
 
     /// Returns the file's `text` without a variable, or `None` if that would change any other.
@@ -388,6 +449,17 @@ impl Edit<'_> {
         }
         Some((snapshot.revision(), undecided))
     }
+}
+
+fn read_if_small(path: &Path) -> Option<Vec<u8>> {
+    let metadata = path.metadata();
+    let is_small = metadata.is_ok_and(|file| file.is_file() && file.len() <= MAX_FILE_BYTES as u64);
+    if is_small { fs::read(path).ok() } else { None }
+}
+
+fn records_in<'a>(text: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
+    text.lines()
+        .filter(move |line| dotenv::has_edit_record(line, name))
 }
 
 /// Returns the revision of the stored variable, with which a record ends.

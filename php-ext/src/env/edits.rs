@@ -320,28 +320,16 @@ impl TrackedFile {
         }
         if let Some(refusal) = refusal {
             // If this fails, the store still outranks the new lines.
-            let _ = self.written.undo();
+            let _ = self.written.undo(&refusal);
             applied_edits::announce_edit();
             return Ok(Some(self.describe(link, &refusal)));
         }
 
-        // After a failure, the store still outranks those lines, and the status names them.
-        let overruled = if applies {
-            edit.remove_overruled().unwrap_or_default()
-        } else {
-            Vec::new()
-        };
-        applied_edits::announce_edit();
-        if !overruled.is_empty() {
-            if !edit.has_changed_lines {
-                return Ok(Some(self.describe(link, &Refusal::Overruled(overruled))));
-            }
-            left_out::log_error(wording::overruled_lines_removed(
-                link,
-                &self.written.path,
-                &overruled,
-            ))?;
+        if applies {
+            // After a failure, the file only has a comment too many.
+            let _ = edit.remove_needless_records();
         }
+        applied_edits::announce_edit();
         edit.report_ignored_edits()?;
         self.is_unchanged = applies && !edit.has_changed_lines;
         Ok(None)

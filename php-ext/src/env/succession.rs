@@ -22,7 +22,7 @@ use super::{notes, supervision, sys};
 use crate::module::globals;
 
 /// A worker counts as working once it has run for this long. One that cannot reach its queue gives up sooner.
-pub const MIN_HEALTHY_UPTIME_MS: u64 = 3_000;
+const MIN_HEALTHY_UPTIME_MS: u64 = 3_000;
 /// The interval at which Horizon's master reports again that it is still starting, if it is a container's main worker.
 const HEARTBEAT_INTERVAL_MS: u64 = 5_000;
 /// The exit codes after an exception and a fatal error.
@@ -36,9 +36,9 @@ pub struct WorkerLifecycle {
     /// The link under which the worker has its note.
     link: Link,
     worker: WorkerStatus,
-    /// Whether this is Horizon's master in a container. It needs no database, so it cannot show that the values work.
-    /// One of its workers does that, with [`mark_horizon_master_working`].
-    is_horizon_master_in_container: bool,
+    /// Whether this is Horizon's master. It needs no database, so it cannot show that the values work. One of its
+    /// workers does that, with [`mark_horizon_master_working`].
+    is_horizon_master: bool,
     started_ms: u64,
     last_report_ms: u64,
     /// Whether the worker has reached its main loop, and is not about to give up.
@@ -74,6 +74,7 @@ impl WorkerLifecycle {
             is_in_background: position.is_in_background,
             is_main: position.is_main,
             is_after_change: false,
+            is_awaited: false,
         };
 
         if let Some(dir) = notes_dir() {
@@ -82,14 +83,14 @@ impl WorkerLifecycle {
                 worker.seat = retry.seat;
                 worker.predecessor = Some(Stage::Failed);
                 worker.is_after_change = true;
+                worker.is_awaited = true;
                 let _ = worker.save_stage(link, &dir);
             } else {
                 let _ = worker.take_over_slot(link, &dir);
             }
         }
         Some(WorkerLifecycle {
-            is_horizon_master_in_container: matches!(role, Role::Horizon | Role::ManualRestartHorizon)
-                && position.command.is_some(),
+            is_horizon_master: matches!(role, Role::Horizon | Role::ManualRestartHorizon),
             link: link.clone(),
             worker,
             started_ms: boot_ms(),
@@ -98,8 +99,20 @@ impl WorkerLifecycle {
         })
     }
 
-    /// Updates the stage at a sign of life from the worker. It is reported as working once it has lasted for
-    /// [`MIN_HEALTHY_UPTIME_MS`].
+    /// Returns whether the status waits for this worker to come up.
+    pub fn is_awaited(&self) -> bool {
+        self.worker.is_awaited
+    }
+
+    /// Ends that wait. The worker may be about to run a long job, and give no further sign of life for a while.
+    pub fn report_come_up(&mut self) {
+        if std::mem::take(&mut self.worker.is_awaited) {
+            self.report_stage(self.worker.stage);
+        }
+    }
+
+    /// Updates the stage at a sign of life from the worker. It is reported as working once it is no longer awaited, and
+    /// has lasted for [`MIN_HEALTHY_UPTIME_MS`].
     ///
     /// `is_in_loop` says whether the sign comes from its main loop, and `is_quitting` whether it is about to give up.
     pub fn on_heartbeat(&mut self, is_in_loop: bool, is_quitting: bool) {
@@ -110,11 +123,11 @@ impl WorkerLifecycle {
             return;
         }
 
-        if self.is_horizon_master_in_container {
+        if self.is_horizon_master && self.worker.is_below_entrypoint() {
             if self.worker.is_main && boot_ms() >= self.last_report_ms + HEARTBEAT_INTERVAL_MS {
                 self.report_stage(Stage::Starting);
             }
-        } else if boot_ms() >= self.started_ms + MIN_HEALTHY_UPTIME_MS {
+        } else if !self.is_awaited() && boot_ms() >= self.started_ms + MIN_HEALTHY_UPTIME_MS {
             self.report_stage(Stage::Working);
         }
     }
@@ -195,10 +208,9 @@ fn notes_dir() -> Option<PathBuf> {
     container_dir().or_else(notes::mirror_dir)
 }
 
-/// Reports a container's Horizon as working. One of Horizon's workers calls this once it has shown that the values
-/// work.
+/// Reports Horizon as working. Each of its workers calls this once it has come up.
 pub fn mark_horizon_master_working() {
-    if let Some(dir) = container_dir() {
+    if let Some(dir) = notes_dir() {
         let _ = mark_ancestors_working(&dir);
     }
 }

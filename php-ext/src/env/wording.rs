@@ -86,17 +86,6 @@ pub fn edit_overridden(link: &Link, file: &Path, names: &[&str]) -> String {
     log_line(&cause, &edit_advice(environment, &file.to_string_lossy()))
 }
 
-/// A web request has written a dotenv file, which had earlier edits of these variables.
-pub fn overruled_lines_removed(link: &Link, file: &Path, names: &[String]) -> String {
-    let cause = format!(
-        "these lines of {} are removed, because {} has overruled them: {}",
-        file.display(),
-        link.environment(),
-        names.join(", ")
-    );
-    log_line(&cause, "if you have just chosen such a value, save it again")
-}
-
 /// A web request has written a dotenv file in a way that cannot apply, so its write fails.
 pub fn edit_refused(link: &Link, file: &Path, refusal: &Refusal) -> String {
     let environment = link.environment();
@@ -132,12 +121,16 @@ pub fn edit_refused(link: &Link, file: &Path, refusal: &Refusal) -> String {
             ),
             "",
         ),
-        Refusal::Overruled(names) => (
+        Refusal::Overruled { names, cleaned } => (
             format!(
-                "it only repeats lines that {environment} has overruled since, and that are now removed: {}",
+                "it repeats earlier edits that {environment} has overruled: {}",
                 names.join(", ")
             ),
-            "save again",
+            if cleaned.is_some() {
+                "their lines are now removed, so reload the page, and save again"
+            } else {
+                "delete their lines from the file, and save again"
+            },
         ),
         Refusal::NotRecorded(error) => (
             format!("the edit cannot be recorded in that file: {error}"),

@@ -33,8 +33,8 @@ use ext_php_rs::zend::ExecuteData;
 use super::declared::VariableSet;
 use super::facts::STARTUP_ENV;
 use super::hooks::OriginalFn;
-use super::restart::{self, Loop, MESSENGER_CLASS, Restart, Trial};
-use super::succession::{self, MIN_HEALTHY_UPTIME_MS, WorkerLifecycle};
+use super::restart::{self, Loop, MESSENGER_CLASS, Readiness, Restart, Sign, Trial};
+use super::succession::{self, WorkerLifecycle};
 use super::sys::{self, Handler};
 use super::{left_out, wording};
 use crate::engine::sys::cfg_has_exception;
@@ -61,6 +61,8 @@ const HOOKED_FUNCTIONS: [(&CStr, Handler); 4] = [
     (c"pcntl_alarm", call_and_check::<2>),
     (c"pcntl_signal_dispatch", call_and_check::<3>),
 ];
+/// So many of them, from the first on, are for sleeping.
+const SLEEP_FUNCTIONS: usize = 2;
 static ORIGINALS: [OriginalFn<Handler>; HOOKED_FUNCTIONS.len()] =
     [const { OriginalFn::new() }; HOOKED_FUNCTIONS.len()];
 
@@ -77,6 +79,9 @@ pub struct WorkerMonitor {
     /// `None` if nobody expects a successor.
     lifecycle: RefCell<Option<WorkerLifecycle>>,
     restart: Restart,
+    readiness: Readiness,
+    /// Whether Messenger has got the listeners of [`restart::add_listeners`]. It then restarts only from the last one.
+    has_listeners: Cell<bool>,
 }
 
 /// The state with which a command notices a change, and chooses the moment for its exit.
@@ -105,8 +110,6 @@ struct ChangeWatch {
     script: PathBuf,
     /// Whether the command retries Messenger's failed messages, which it must not do twice.
     is_retry: bool,
-    /// Whether Messenger has got the listener of [`restart::add_last_listener`]. It then restarts only from there.
-    has_last_listener: bool,
 }
 
 /// The code that has called one of [`HOOKED_FUNCTIONS`].
@@ -117,8 +120,9 @@ struct Caller<'a> {
     activity: Option<Activity>,
     /// Whether the worker is about to give up, as after losing its database.
     is_quitting: bool,
-    /// Whether it is the listener of [`restart::add_last_listener`].
+    /// Whether it is the last listener of [`restart::add_listeners`].
     is_last_listener: bool,
+    sign: Sign,
 }
 
 /// A command's reaction to a change of its variables.
@@ -169,7 +173,6 @@ impl WorkerMonitor {
             lacks_pcntl: role == Role::WithoutPcntl,
             script: command.script.clone(),
             is_retry: command.subcommand().starts_with("messenger:f"),
-            has_last_listener: false,
         })));
         self.lifecycle.replace(WorkerLifecycle::report_start(
             &linked_path.link,
@@ -247,7 +250,11 @@ impl WorkerMonitor {
         let worker_loop = Loop::of(caller.class);
         let is_in_loop = worker_loop.is_some();
         if let Some(worker_loop) = worker_loop {
-            self.restart.on_loop(worker_loop, caller.is_quitting);
+            if !caller.is_quitting && !self.readiness.has_come_up() {
+                self.report_if_come_up(worker_loop, caller.sign)?;
+            }
+            self.restart
+                .on_loop(worker_loop, self.readiness.has_come_up(), caller.is_quitting);
         }
         self.report_activity(caller, is_in_loop);
 
@@ -255,19 +262,56 @@ impl WorkerMonitor {
         let Some(mut watch) = self.watch.take() else {
             return Ok(());
         };
-        watch.report_horizon_working(caller);
 
         // In a command with a known loop, a call from other code comes from a job, which must not be disturbed.
         watch.has_known_loop |= is_in_loop;
         let is_in_job = watch.has_known_loop && !is_in_loop;
         let is_due = !is_in_job
-            && watch.is_end_of_round(caller)
+            && self.is_end_of_round(caller)
             && watch.poll_for_change()
             && !watch.postpones_exit(caller);
         if !is_due || !self.react_to_change(&mut watch, worker_loop)? {
             self.watch.set(Some(watch));
         }
         Ok(())
+    }
+
+    /// Tells the host's status if this sign shows that the worker has come up.
+    fn report_if_come_up(&self, worker_loop: Loop, mut sign: Sign) -> Result {
+        let is_awaited = self
+            .lifecycle
+            .borrow()
+            .as_ref()
+            .is_some_and(WorkerLifecycle::is_awaited);
+        if sign == Sign::Clock && !self.has_listeners.get() {
+            if is_awaited && restart::add_listeners()? {
+                self.has_listeners.set(true);
+            } else {
+                sign = Sign::Other;
+            }
+        }
+        if !self.readiness.on_sign(worker_loop, sign) {
+            return Ok(());
+        }
+
+        if let Some(lifecycle) = self.lifecycle.borrow_mut().as_mut() {
+            lifecycle.report_come_up();
+        }
+        let watch = self.watch.take();
+        if worker_loop == Loop::Laravel && watch.as_deref().is_some_and(ChangeWatch::is_part_of_horizon) {
+            succession::mark_horizon_master_working();
+        }
+        self.watch.set(watch);
+        Ok(())
+    }
+
+    /// Returns whether the loop would end without a further job if it were stopped now. Only then is its progress
+    /// final.
+    fn is_end_of_round(&self, caller: &Caller<'_>) -> bool {
+        if self.has_listeners.get() {
+            return caller.is_last_listener;
+        }
+        !matches!(caller.activity, Some(Activity::JobSince(_)))
     }
 
     /// Tells the host's status whether the worker is paused or in a job, and that it is alive.
@@ -296,8 +340,8 @@ impl WorkerMonitor {
             return Ok(true);
         };
 
-        if worker_loop == Loop::Messenger && !watch.has_last_listener && restart::add_last_listener()? {
-            watch.has_last_listener = true;
+        if worker_loop == Loop::Messenger && !self.has_listeners.get() && restart::add_listeners()? {
+            self.has_listeners.set(true);
             watch.next_check_ms = 0;
             return Ok(false);
         }
@@ -341,25 +385,6 @@ impl ChangeWatch {
 
     fn can_restart(&self) -> bool {
         !self.linked_path.link.has_option(NO_RESTART) && self.script.is_file() && Restart::is_possible()
-    }
-
-    /// Returns whether the loop would end without a further job if it were stopped now. Only then is its progress
-    /// final.
-    fn is_end_of_round(&self, caller: &Caller<'_>) -> bool {
-        if self.has_last_listener {
-            return caller.is_last_listener;
-        }
-        !matches!(caller.activity, Some(Activity::JobSince(_)))
-    }
-
-    /// Lets a worker of Horizon confirm that the values work. The master cannot, because it needs no database.
-    fn report_horizon_working(&self, caller: &Caller<'_>) {
-        let is_worker_of_horizon = self.is_part_of_horizon() && caller.class == laravel::QUEUE_WORKER_CLASS;
-        if is_worker_of_horizon && !caller.is_quitting && now_ms() >= self.started_ms + MIN_HEALTHY_UPTIME_MS
-        {
-            static REPORTED: Once = Once::new();
-            REPORTED.call_once(succession::mark_horizon_master_working);
-        }
     }
 
     fn is_part_of_horizon(&self) -> bool {
@@ -500,7 +525,12 @@ unsafe extern "C" fn call_and_check<const INDEX: usize>(frame: *mut ExecuteData,
     // SAFETY: the arguments are the engine's.
     unsafe {
         ORIGINALS[INDEX].get()(frame, result);
-        check(frame, calling_class(frame));
+        let sign = if INDEX < SLEEP_FUNCTIONS {
+            Sign::Sleep
+        } else {
+            Sign::Other
+        };
+        check(frame, calling_class(frame), sign);
     }
 }
 
@@ -521,7 +551,7 @@ unsafe fn read_clock(original: &OriginalFn<Handler>, frame: *mut ExecuteData, re
     unsafe {
         original.get()(frame, result);
         if calling_class(frame) == MESSENGER_CLASS {
-            check(frame, MESSENGER_CLASS);
+            check(frame, MESSENGER_CLASS, Sign::Clock);
         }
     }
 }
@@ -542,10 +572,11 @@ unsafe fn calling_class<'a>(frame: *mut ExecuteData) -> &'a [u8] {
 /// Finds out from the call stack what the worker is doing, and lets it look for a change.
 ///
 /// # Safety
-/// `frame` must be that of a hooked function, which `class` has called.
-unsafe fn check(frame: *mut ExecuteData, class: &[u8]) {
+/// `frame` must be that of a hooked function, which `class` has called. `sign` says which kind of function.
+unsafe fn check(frame: *mut ExecuteData, class: &[u8], sign: Sign) {
     // SAFETY: the caller guarantees the frame, and all names are C strings.
     unsafe {
+        let is_before_job = sys::cfg_caller_is(frame, laravel::BEFORE_JOB_METHOD.as_ptr());
         let activity = match laravel::PAUSE_PROPERTIES
             .iter()
             .find(|(pausing_class, ..)| *pausing_class == class)
@@ -559,10 +590,7 @@ unsafe fn check(frame: *mut ExecuteData, class: &[u8]) {
                 Some(Activity::Paused)
             }
             // The loop is about to run a job: its method has got an object, and not null.
-            Some(_)
-                if sys::cfg_caller_is(frame, laravel::BEFORE_JOB_METHOD.as_ptr())
-                    && sys::cfg_caller_got_object(frame) =>
-            {
+            Some(_) if is_before_job && sys::cfg_caller_got_object(frame) => {
                 Some(Activity::JobSince(boot_secs()))
             }
             _ => None,
@@ -572,7 +600,14 @@ unsafe fn check(frame: *mut ExecuteData, class: &[u8]) {
                 .iter()
                 .any(|name| sys::cfg_caller_has(frame, name.as_ptr(), true));
 
-        let is_last_listener = restart::sys::cfg_caller_is_own_code(frame);
+        let is_listener = restart::sys::cfg_caller_is_own_code(frame);
+        let is_last_listener = is_listener && restart::sys::cfg_first_argument(frame).is_null();
+        let sign = match activity {
+            Some(Activity::Paused) => Sign::Pause,
+            _ if is_before_job => Sign::BeforeJob,
+            _ if is_listener => Sign::Other,
+            _ => sign,
+        };
 
         if !cfg_has_exception() {
             boundary(|| {
@@ -581,6 +616,7 @@ unsafe fn check(frame: *mut ExecuteData, class: &[u8]) {
                     activity,
                     is_quitting,
                     is_last_listener,
+                    sign,
                 })
             });
         }

@@ -6,7 +6,7 @@ import time
 from pathlib import Path
 
 import pytest
-from features.environments.status import start
+from features.environments.status import start, until_current, until_found
 from features.environments.test_links import Site
 from harness import eventually
 
@@ -44,6 +44,23 @@ def test_a_pause_outlasts_a_change(site, paused):
     assert f"(process {process}) is paused" in site.host.ctl("env", "links") and top.poll() is None
     os.kill(process, signal.SIGCONT)
     until_started(top, 2)
+
+
+@pytest.mark.parametrize("event", ["worker", "pause"])
+def test_a_restarted_horizon_is_current_once_it_has_a_worker_or_is_paused(site, event):
+    wait = "while ($argv[1] === 'horizon:work' && file_exists('gate')) { echo 'waiting'; sleep(1); }"
+    site.write("artisan", (site.dir / "artisan").read_text().replace("match (", f"{wait} match ("))
+    master = start(site, "php artisan horizon")
+    gate = site.write("gate", "")
+    site.set("HOST=db2")
+    # The master has then run for longer than any other worker needs to count as working.
+    eventually(lambda: master.log().count("waiting") >= 5)
+    until_found(site.host, "starting")
+    if event == "worker":
+        gate.unlink()
+    else:
+        master.send_signal(signal.SIGUSR2)
+    until_current(site.host)
 
 
 def test_horizon_restarts_after_its_long_job(site):

@@ -3,6 +3,7 @@
 import os
 import re
 import signal
+import socket
 import time
 
 import harness
@@ -158,11 +159,16 @@ def test_a_request_to_stop_during_the_restart_is_obeyed(site, framework):
 
 
 def fail_after_change(site, framework, options=""):
-    """Starts a real worker, and gives it a database at whose port nothing listens."""
+    """Starts a real worker, and gives it a database that first keeps it waiting, and then refuses it."""
     queue, worker = stream(site, framework, options)
     working = f"DATABASE_URL=pdo-sqlite:///{queue.dir}/queue.sqlite", "DB_CONNECTION=sqlite"
-    address = f"127.0.0.1:{harness.free_port()}"
-    site.set(f"DATABASE_URL=pdo-mysql://{address}/shop", "DB_CONNECTION=mysql", f"DB_HOST={address}")
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        address = "{}:{}".format(*server.getsockname())
+        site.set(f"DATABASE_URL=pdo-mysql://{address}/shop", "DB_CONNECTION=mysql", f"DB_HOST={address}")
+        server.settimeout(PATIENCE_SECS)
+        connection, _ = server.accept()
+        assert f"(process {worker.pid}) has restarted" in until_found(site.host, "starting")
+    connection.close()
     until_logged(worker, "tries again")
     return queue, worker, working
 
@@ -184,6 +190,43 @@ def test_a_worker_outlasts_a_wrong_database(site, framework):
     until_current(site.host)
     worker.terminate()
     assert worker.wait(PATIENCE_SECS) == 0 and check_stream(queue.log.read_text()) == ["v0", "v1"]
+
+
+@pytest.mark.fetches(*FETCH)
+@FRAMEWORKS
+def test_a_restarted_worker_is_current_during_its_first_job_and_without_one(site, framework):
+    queue, worker = stream(site, framework)
+    console = queue.dir / framework.console
+    gate = site.write("gate", "")
+    wait = f"echo 'booting'; while (file_exists('{gate}')) usleep(20_000);"
+    console.write_text(console.read_text().replace("<?php", f"<?php {wait}"))
+    site.set("MAIL_FROM_NAME=v1")
+    until_logged(worker, "booting")
+    until_found(site.host, "starting")
+    hold = site.write("app.steps.hold", "")
+    gate.unlink()
+    until_current(site.host)
+
+    site.write("app.steps.end", "")
+    hold.unlink()
+    site.set("MAIL_FROM_NAME=v2")
+    until_current(site.host)
+    assert worker.log().count("restarts with") == 2 and check_stream(queue.log.read_text()) == ["v0", "v1"]
+
+
+@pytest.mark.fetches(*FETCH)
+def test_a_restarted_laravel_is_current_in_maintenance_mode_but_not_while_its_queue_throws(site):
+    queue, worker = stream(site, LARAVEL)
+    site.set(f"DB_DATABASE={site.write('empty.sqlite', '')}")
+    # Laravel only logs this error, and asks again a second later.
+    errors = queue.dir / "storage/logs/app.log"
+    eventually(lambda: errors.exists() and errors.read_text().count(".ERROR: ") >= 5)
+    until_found(site.host, "starting")
+
+    (queue.dir / "storage/framework/down").write_text("{}")
+    site.set("MAIL_FROM_NAME=v1")
+    until_current(site.host)
+    assert worker.log().count("restarts with") == 2
 
 
 @pytest.mark.long

@@ -25,7 +25,10 @@ foreach (array_replace(array_combine($lines[1], $lines[2]), $form) as $name => $
 }
 echo @(%s) ? 'saved ' . getenv('HOST') : error_get_last()['message'];"""
 APPENDING_PAGE = """<?php
-echo file_put_contents(__DIR__ . '/../.env', "$_SERVER[QUERY_STRING]\\n", FILE_APPEND) ? 'saved' : 'failed';"""
+echo @file_put_contents(__DIR__ . '/../.env', "$_SERVER[QUERY_STRING]\\n", FILE_APPEND) ? 'saved' : 'failed';"""
+LINE_BY_LINE_PAGE = """<?php foreach (file($file = __DIR__ . '/../.env') as $index => $line) {
+    @file_put_contents($file, $line, $index ? FILE_APPEND : 0) or exit('failed');
+}"""
 
 
 class SettingsSite(Site):
@@ -88,8 +91,9 @@ def test_an_edit_outlasts_a_reboot_and_ends_when_the_store_is_written(site):
     assert site.show() == "db2"
     harness.eventually(lambda: "HOST" in site.reported())
 
-    # The stored value is chosen, although it is the same as before.
-    site.set("HOST=db1")
+    # The stored value is chosen, although it is the same as before. As on another host, cfgctl sees no link.
+    cfgctl = harness.BUILD / "cfgctl", f"--endpoints={site.host.socket}"
+    harness.run(*cfgctl, "env", "set", ENV, "HOST=db1", env=site.host.env(CFGSTORE_LINKS=str(site.dir / "no-links")))
     assert site.show() == "db1"
     until_current(site.host)
 
@@ -105,14 +109,58 @@ def test_an_edit_outlasts_a_reboot_and_ends_when_the_store_is_written(site):
     assert site.save(HOST="db3") == "saved db3"
 
 
-def test_an_overruled_edit_is_removed_with_the_next_write(site):
+def test_a_set_of_the_stored_value_overrules_an_edit_that_the_host_has_not_reported(site):
+    site.save(HOST="db2")
+    site.server.stop()
+    site.host.stop()
+    for notes in site.host.dir.glob("mirror*/notes.1"):
+        notes.unlink()
+    site.host.start()
+
+    assert "nothing to change" not in site.host.ctl("env", "set", ENV, "HOST=db1")
+    assert site.sh(f"php {site.page}") == f"db1/{PASSWORD}"
+    until_current(site.host)
+    assert "nothing to change" in site.host.ctl("env", "set", ENV, "HOST=db1")
+
+
+@pytest.mark.parametrize("write", ["file_put_contents", "fwrite", "rename"])
+def test_a_save_that_repeats_an_overruled_value_fails_once_and_changes_nothing(world, write):
+    site = SettingsSite(world, write)
+    site.save(HOST="db2")
+    site.set("HOST=db3")
+    refusal = site.save(HOST="db2", UNSTORED=2)
+    assert "has overruled: HOST" in refusal and "save again" in refusal
+    assert site.show() == "db3" and site.file.read_text() == "APP_ENV=prod\nUNSTORED=1\n"
+
+    assert site.save(HOST="db2", UNSTORED=2).startswith("saved")
+    assert site.show() == "db2" and "UNSTORED=2" in site.file.read_text()
+
+
+def test_a_page_that_submits_the_stored_value_succeeds_and_its_line_stays_known(site):
+    site.save(HOST="db2")
+    site.set("HOST=db3")
+    assert site.save(HOST="db3", UNSTORED=2) == "saved db3"
+    until_current(site.host)
+    site.set("HOST=db4")
+    assert site.show() == "db4"
+    assert "save again" in site.save(HOST="db3", UNSTORED=3)
+
+
+def test_a_page_that_writes_line_by_line_loses_none_to_a_refusal(site):
+    site.save(HOST="db2", LAST=1)
+    site.set("HOST=db3")
+    site.settings = site.write("public/lines.php", LINE_BY_LINE_PAGE)
+    assert site.save() == "failed" and site.file.read_text() == "APP_ENV=prod\nUNSTORED=1\nLAST=1\n"
+
+
+def test_overruled_records_do_not_pile_up(site):
     # This page keeps the comments.
     site.settings = site.write("public/append.php", APPENDING_PAGE)
     for host in "db2", "db3":
         site.save(HOST=host)
         assert site.show() == host and site.file.read_text().count("outranks") == 1
         site.set(f"HOST=not-{host}")
-    assert site.save(OTHER=2) == "saved"
+    assert [site.save(OTHER=2) for _ in range(2)] == ["failed", "saved"]
     assert site.file.read_text() == "APP_ENV=prod\nUNSTORED=1\nOTHER=2\n"
     site.save(HOST="db3")
     assert site.show() == "db3"

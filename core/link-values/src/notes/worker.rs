@@ -24,7 +24,7 @@ use super::files::{lock_page_or_open, read_notes};
 use super::{Event, Note};
 
 /// The longest wait for a worker's start. A limit is needed, because a worker that blocks on its queue never reports
-/// that it works.
+/// that it works. It does not apply to one that is awaited after a change.
 pub const WORKER_START_TIMEOUT: Duration = Duration::from_secs(30);
 /// A successor starts within this time.
 pub const WORKER_RESTART_TIMEOUT: Duration = Duration::from_secs(10);
@@ -55,6 +55,10 @@ pub struct WorkerStatus {
     pub is_main: bool,
     /// Whether a worker in its slot has left for a change, and none has worked there since.
     pub is_after_change: bool,
+    /// Whether it is starting after a change, and its queue has not answered yet. This has no time limit, because a
+    /// connection to a wrong address may hang for minutes. A queue that blocks has delayed the predecessor just as much.
+    #[serde(default)]
+    pub is_awaited: bool,
 }
 
 /// How far a [`WorkerStatus`] has come.
@@ -97,6 +101,7 @@ impl WorkerStatus {
                 Stage::Working => false,
             };
             self.is_after_change = is_unverified && age < WORKER_START_TIMEOUT;
+            self.is_awaited = self.is_after_change;
             self.seat = predecessor.seat;
             self.predecessor = Some(predecessor.stage);
         } else if !self.is_below_entrypoint() {
@@ -156,7 +161,11 @@ pub fn mark_ancestors_working(dir: &Path) -> io::Result<()> {
             && ancestors.contains(&worker.process)
         {
             worker.stage = Stage::Working;
-            note.write_to(&page)?;
+            if worker.is_below_entrypoint() {
+                note.write_to(&page)?;
+            } else {
+                page.remove(note.key())?;
+            }
         }
     }
     Ok(())

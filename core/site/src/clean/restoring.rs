@@ -99,9 +99,10 @@ impl<'a> FileRestorer<'a> {
     /// Reads the variables that the site has now, including this host's overrides and its own edits.
     pub fn new(site: &'a LinkedSite, store: &Options, timeout: Duration) -> Result<FileRestorer<'a>, Error> {
         let name: &Name = &site.environment;
-        let read = |source: &mut Source| source.environment(name).map(|(variables, _basis)| variables);
-        let encrypted = with_host_copy(store.clone(), read).ok_or_else(|| missing_copy_error(name))??;
-        let encrypted = with_site_edits(&site.links[0], encrypted)?;
+        let read = |source: &mut Source| source.environment(name);
+        let (encrypted, copy) =
+            with_host_copy(store.clone(), read).ok_or_else(|| missing_copy_error(name))??;
+        let encrypted = with_site_edits(&site.links[0], encrypted, &copy)?;
 
         let mut texts = BTreeMap::new();
         for (variable, stored) in &encrypted.stored {

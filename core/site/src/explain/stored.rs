@@ -94,7 +94,7 @@ impl StoredEnvironment {
             .variables_in(basis, environment)?
             .overridden_by(&source.overrides(environment)?)?;
         self.overridden.clone_from(&variables.overridden);
-        self.editable = variables.editable();
+        self.editable = basis.editable(&variables);
         self.notes = value_notes(environment, basis, &variables);
 
         // First take the names and the plain values. They need no encryption key, and so stay if the decryption below

@@ -4,19 +4,24 @@
 //! A *link* gives an environment's variables to the PHP scripts in a directory. A site that was linked with `env setup`
 //! also has a [`SiteRecord`], which names its dotenv files.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use cfgstore_client::Error;
+use cfgstore_client::environment::Name;
+use cfgstore_client::{Error, Options};
 use cfgstore_import::APP_ENV;
 use cfgstore_link_values::edits::{EditableVariables, find_applied_edits};
 use cfgstore_links::Link;
 use cfgstore_links::dotenv::{self, Values};
-use cfgstore_local::environment::{ResolvedEnvironment, Variables};
+use cfgstore_links::file::read_links_or_empty;
+use cfgstore_local::Source;
+use cfgstore_local::environment::{EnvironmentCopy, ResolvedEnvironment, Variables};
 
 use super::finding::collect_non_empty;
 use super::folders::{live_copy, search_directory_of};
 use crate::access::{SiteReader, resolve_path};
 use crate::application::SiteRecord;
+use crate::host_server::with_host_copy;
 
 /// A way in which an edit of a dotenv file, or of the store, may not reach the application.
 pub enum IneffectiveEdit {
@@ -46,17 +51,45 @@ fn find_files(
     }
 }
 
-/// Returns the `variables` as a link's site has them, with the edits of its settings page.
-pub(crate) fn with_site_edits(link: &Link, variables: Variables) -> Result<Variables, Error> {
+/// Returns the values that a link's site has from its settings page instead of the `variables`, which are from `copy`.
+fn read_site_edits(link: &Link, variables: &Variables, copy: &EnvironmentCopy) -> Result<Values, Error> {
     let Some(application) = live_copy(search_directory_of(link)) else {
-        return Ok(variables);
+        return Ok(Values::new());
     };
     let reader = SiteReader::for_link(link);
     let stored = variables.clone().resolve(|_, _| None)?.values;
     let record = SiteRecord::find(&link.directory).ok().flatten();
     let files = find_files(&reader, &application, record.as_ref(), &stored);
-    let applied = find_applied_edits(&reader, &files, &stored, &variables.editable());
-    Ok(variables.with_own_values(&applied.into_values().flatten().collect()))
+    let applied = find_applied_edits(&reader, &files, &stored, &copy.editable(variables));
+    Ok(applied.into_values().flatten().collect())
+}
+
+/// Returns the `variables` as a link's site has them, with the edits of its settings page.
+pub(crate) fn with_site_edits(
+    link: &Link,
+    variables: Variables,
+    copy: &EnvironmentCopy,
+) -> Result<Variables, Error> {
+    let edits = read_site_edits(link, &variables, copy)?;
+    Ok(variables.with_own_values(&edits))
+}
+
+/// Returns the variables of an environment that any site of this host has from its settings page, as far as this user
+/// can see.
+pub fn find_edited_names(store: &Options, environment: &Name) -> BTreeSet<String> {
+    let mut links = read_links_or_empty();
+    links.retain(|link| link.environment().trim_matches('/') == environment.as_str());
+    if links.is_empty() {
+        return BTreeSet::new();
+    }
+    let read = |source: &mut Source| source.environment(environment).ok();
+    let Some((variables, copy)) = with_host_copy(store.clone(), read).flatten() else {
+        return BTreeSet::new();
+    };
+    let edits = links
+        .iter()
+        .filter_map(|link| read_site_edits(link, &variables, &copy).ok());
+    edits.flat_map(Values::into_keys).collect()
 }
 
 /// Compares the dotenv files of the application's live copy, such as the current release, with the stored `variables`.

@@ -40,7 +40,7 @@ mod unlink;
 pub use admit::{Admission, admit_web_user};
 pub use config_cache::{CacheAdvice, LinkedCache, inspect_config_caches};
 pub(crate) use edits::with_site_edits;
-pub use edits::{IneffectiveEdit, find_ineffective_edits};
+pub use edits::{IneffectiveEdit, find_edited_names, find_ineffective_edits};
 pub use exposure::{AccessRoute, ExcessAccess, Exposure, RemedyStep, WebServer};
 pub use file::LinksFile;
 pub use finding::{DeletionAdvice, LinkChangeError, LinkFinding, LinkVerdict, ValueNote};

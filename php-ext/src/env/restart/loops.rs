@@ -19,13 +19,15 @@ const DISPATCH_SIGNALS: &CStr =
 const CALL_SIGTERM_HANDLER: &CStr =
     c"static fn () => pcntl_signal_get_handler(SIGTERM)(SIGTERM, ['signo' => SIGTERM, 'errno' => 0, 'code' => 0])";
 const CALL_STOP: &CStr = c"static fn ($worker) => $worker->stop()";
-/// The listener has the worker's scope, so that its call of a hooked function counts as one from the loop. Since
-/// Symfony 8.2, only a scoped dispatcher may get further listeners.
-const ADD_LAST_LISTENER: &CStr = cr"static fn ($worker) => Closure::bind(function () {
+/// The listeners have the worker's scope, so that their call of a hooked function counts as one from the loop. Only the
+/// last one passes no argument. Since Symfony 8.2, only a scoped dispatcher may get further listeners.
+const ADD_LISTENERS: &CStr = cr"static fn ($worker) => Closure::bind(function () {
     try {
         if (class_exists($scoped = Symfony\Component\EventDispatcher\ScopedEventDispatcher::class)) {
             $this->eventDispatcher = new $scoped($this->eventDispatcher);
         }
+        $event = Symfony\Component\Messenger\Event\WorkerMessageReceivedEvent::class;
+        $this->eventDispatcher->addListener($event, static function () { return microtime(true); });
         $event = Symfony\Component\Messenger\Event\WorkerRunningEvent::class;
         $this->eventDispatcher->addListener($event, static function () { return microtime(); }, PHP_INT_MIN);
         return true;
@@ -109,10 +111,10 @@ pub fn has_done_max_jobs() -> bool {
     laravel_limit(c"maxJobs").is_some_and(|limit| done >= limit)
 }
 
-/// Adds a listener to Messenger that runs after all others, when each has had its chance to stop the worker. Returns
-/// false if the worker takes no listeners.
-pub fn add_last_listener() -> Result<bool> {
-    call_with_loop(MESSENGER_CLASS, ADD_LAST_LISTENER)
+/// Adds two listeners to Messenger. One runs before each message. The *last* one runs after all others at the end of a
+/// round, when each has had its chance to stop the worker. Returns false if the worker takes no listeners.
+pub fn add_listeners() -> Result<bool> {
+    call_with_loop(MESSENGER_CLASS, ADD_LISTENERS)
 }
 
 /// Returns whether the loop runs directly in the console's command, and not in one that another command has called.

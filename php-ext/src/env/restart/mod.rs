@@ -8,6 +8,7 @@
 mod loops;
 mod origin;
 mod progress;
+mod readiness;
 mod signals;
 pub mod sys;
 mod trial;
@@ -23,9 +24,10 @@ use super::sys::cfg_exit_status;
 use super::{left_out, wording};
 use crate::engine::sys::cfg_has_exception;
 use crate::failure::{Result, ignore_panic};
-pub use loops::{Loop, MESSENGER_CLASS, add_last_listener, is_in_outermost_command};
+pub use loops::{Loop, MESSENGER_CLASS, add_listeners, is_in_outermost_command};
 use origin::{Origin, StandardStreams};
 use progress::Progress;
+pub use readiness::{Readiness, Sign};
 pub use trial::{Retry, Trial};
 
 /// The variable that holds the [`Handover`] as JSON. The application never sees it.
@@ -100,11 +102,11 @@ impl Restart {
     }
 
     /// Runs at each sign of life from the loop.
-    pub fn on_loop(&self, worker_loop: Loop, is_quitting: bool) {
+    pub fn on_loop(&self, worker_loop: Loop, has_come_up: bool, is_quitting: bool) {
         if let Some(progress) = self.progress.borrow_mut().as_mut() {
             progress.restore();
             let mut trial = self.trial.borrow_mut();
-            trial.take_if(|trial| !trial.on_loop(worker_loop, is_quitting, progress));
+            trial.take_if(|trial| !trial.on_loop(worker_loop, has_come_up, is_quitting, progress));
         }
         if self.awaits_loop.take() {
             signals::stop_recording();

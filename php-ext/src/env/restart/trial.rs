@@ -16,7 +16,7 @@ use super::{Handover, schedule, signals};
 use crate::env::succession::CLEAN_EXIT_CODES;
 use crate::read::now_ms;
 
-/// The length of the trial if the loop never runs. A connection to a wrong address may take minutes to time out.
+/// The length of the trial if the worker never comes up. A connection to a wrong address may take minutes to time out.
 const LONGEST_START: Duration = Duration::from_secs(600);
 const LONGEST_PAUSE_SECS: u64 = 60;
 
@@ -39,7 +39,7 @@ pub struct Trial {
     progress: Progress,
     /// `None` in the first attempt.
     pub retry: Option<Retry>,
-    has_run: bool,
+    has_come_up: bool,
     /// Whether Laravel's loop is quitting before any of its limits, as it does with status 0 after a lost connection.
     is_giving_up: bool,
     streams: Option<StandardStreams>,
@@ -54,15 +54,21 @@ impl Trial {
             handled_signals: handover.blocked_signals.clone(),
             progress: handover.progress.clone(),
             retry: handover.retry,
-            has_run: false,
+            has_come_up: false,
             is_giving_up: false,
             streams: None,
         }
     }
 
     /// Runs at each sign of life from the loop. Returns false once the trial is over.
-    pub(super) fn on_loop(&mut self, worker_loop: Loop, is_quitting: bool, progress: &Progress) -> bool {
-        self.has_run |= !is_quitting;
+    pub(super) fn on_loop(
+        &mut self,
+        worker_loop: Loop,
+        has_come_up: bool,
+        is_quitting: bool,
+        progress: &Progress,
+    ) -> bool {
+        self.has_come_up = has_come_up;
         // The supervisors of Horizon's master would outlive its crash, and the next attempt would double them.
         if worker_loop == Loop::HorizonMaster || self.is_over() {
             return false;
@@ -73,7 +79,7 @@ impl Trial {
     }
 
     fn is_over(&self) -> bool {
-        let length = if self.has_run {
+        let length = if self.has_come_up {
             EARLY_EXIT_WINDOW
         } else {
             LONGEST_START

@@ -16,6 +16,7 @@ use cfgstore_client::environments::{
 };
 use cfgstore_client::{Client, Error, ErrorKind, cause};
 use cfgstore_common::{closest_spelling, join_abbreviated};
+use cfgstore_site::link::find_edited_names;
 use cfgstore_write_warnings::EnteredVariable;
 use serde_json::json;
 
@@ -279,6 +280,8 @@ async fn set_variables(client: &Client, arguments: SetVariables, output: &mut Ou
 
     // The present variables only serve to find mistakes, so a user who may not read them can still write.
     let stored = ok_unless_outage(client.variables(environment, 0).await)?.unwrap_or_default();
+    // The members learn of an edit only with the host's next report, and after a reboot only once the site has run.
+    let edited = find_edited_names(client.options(), environment);
     let mut request = WriteVariablesRequest::default();
     let mut typos = Vec::new();
     let mut objections = Vec::new();
@@ -318,6 +321,7 @@ async fn set_variables(client: &Client, arguments: SetVariables, output: &mut Ou
             name: name.to_owned(),
             template: Some(template),
             secrecy: secrecy.into(),
+            is_edited: edited.contains(name),
             ..Default::default()
         });
     }
@@ -399,7 +403,7 @@ async fn unset_variables(
             .iter()
             .try_for_each(|name| check_variable_exists(name, environment, &stored));
         // After a restore, a host may have a variable that the store lacks.
-        if checked.is_err() && !is_held_anywhere(client, environment).await {
+        if checked.is_err() && !is_held_anywhere(client, environment).await? {
             checked?;
         }
     }

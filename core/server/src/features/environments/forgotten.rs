@@ -126,6 +126,7 @@ fn event_unix_ms(report: &HostReport, remark: &Remark) -> u64 {
 mod tests {
     use super::*;
 
+    /// Stores have such records, so this fixture never changes.
     const FIRST_FORMAT: &str = r#"{"version":1,"hosts":[{"instance":7,"uptime_ms":500}],"workers":[{"host":"web","name":"artisan","count":2,"ended_unix_ms":40000}]}"#;
 
     #[test]
@@ -134,6 +135,7 @@ mod tests {
         assert!(Forgotten::decode(later.as_bytes()).is_none());
 
         let forgotten = Forgotten::decode(FIRST_FORMAT.as_bytes()).unwrap();
+        assert_eq!(forgotten.encode(), FIRST_FORMAT.as_bytes());
         for (instance, uptime_ms, expected) in [(7, 500, true), (7, 501, false), (8, 1, false)] {
             let report = HostReport {
                 instance,

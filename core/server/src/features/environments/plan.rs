@@ -504,8 +504,8 @@ impl VariablesPlan {
         Ok(())
     }
 
-    /// Writes an unchanged variable again if one of the hosts' `edits` has it. An edit of a dotenv file lasts until the
-    /// next write, so that is how a user chooses the stored value.
+    /// Writes an unchanged variable again if the caller or one of the hosts' `edits` names it. An edit of a dotenv file
+    /// lasts until the next write, so that is how a user chooses the stored value.
     pub fn rewrite_edited(
         &mut self,
         state: &State,
@@ -516,10 +516,10 @@ impl VariablesPlan {
         if request.import {
             return;
         }
-        for result in &mut self.results {
+        for (variable, result) in request.variables.iter().zip(&mut self.results) {
             let key = Bytes::from(environment.key(&result.name));
             if result.kind() == ResultKind::Unchanged
-                && edits.iter().any(|edit| is_edit_of(edit, &result.name))
+                && (variable.is_edited || edits.iter().any(|edit| is_edit_of(edit, &result.name)))
                 && let Some(present) = state.get(&key).map(Record::value)
             {
                 result.stored = Bytes::copy_from_slice(present);
