@@ -7,7 +7,7 @@
 //! | by a command, which may be a deployment that brings old values | It has no effect, and is logged. |
 //!
 //! An edit that stays makes the host outdated. A later write to the store *overrules* it. If a web request then writes
-//! that line again, its user may have chosen the value anew, or may never have seen it. The file does not show which. So
+//! that line again, its user may have chosen the value anew, or may never have seen it. The file cannot show which. So
 //! the write is refused, and the line is removed, after which a second save has only one meaning.
 
 use std::cell::{Cell, OnceCell};
