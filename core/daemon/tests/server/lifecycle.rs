@@ -129,7 +129,7 @@ async fn a_start_that_fails_removes_its_socket_before_the_directory_is_free() {
     let left = ReleasedFiles::record(&config.data_dir);
     let error = Server::start(config).await.unwrap_err();
     assert!(matches!(error, StartError::Mirror(_)), "{error}");
-    left.assert_order("cfgstore.sock~", "lock");
+    left.assert_order("cfgstore.sock~frames", "lock");
 }
 
 #[tokio::test]
