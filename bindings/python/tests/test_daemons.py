@@ -146,7 +146,7 @@ def waiting():
 calls = {
     "all": config.all,
     "get": lambda: config.get("k"),
-    "put": lambda: config.put("k", 2),
+    "put": lambda: config.put("k", 2**64),  # the module encodes smaller numbers itself
     "argument": lambda: config.lock("other", wait=Pausing()),
     "tracer": traced,
     "watch": watching,
