@@ -217,7 +217,11 @@ static void leave(encoder *e)
 		zend_release_properties(at->items);
 	}
 	GC_TRY_UNPROTECT_RECURSION(Z_COUNTED(at->container));
-	zval_ptr_dtor(&at->container);
+	if (Z_TYPE(at->container) == IS_ARRAY) {
+		zend_array_release(Z_ARR(at->container)); /* unlike zval_ptr_dtor(), this gives the collector no work */
+	} else {
+		zval_ptr_dtor(&at->container);
+	}
 }
 
 static void open_items(encoder *e, level *at, HashTable *items)

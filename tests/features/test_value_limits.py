@@ -14,6 +14,7 @@ from features.situations.clients import python
 RULE = '{"!!":' * 46 + '{"var":"a"}' + "}" * 46
 FLAG = '{"state":"ENABLED","variants":{"true":true,"false":false},"targeting":' + RULE + "}"
 
+KEYRING = json.dumps({"primary": "a", "keys": {"a": "A" * 43 + "="}, "patterns": ["secret"]})
 SMALL_FIBER = "fiber.stack_size=64K", "cfgstore.autostart=1", f"cfgstore.cfgstored={BUILD}/cfgstored"
 
 PHP_HELPERS = """function nested(int $levels, mixed $value = 1, string|int $name = 'a') {
@@ -50,7 +51,7 @@ $fiber = new Fiber(function () use ($deep, $wrapped) {
     refusal(fn () => $config->services()->register('web', meta: nested(120)))->getMessage();
     refusal(fn () => $config->setNotification('n', nested(120)))->getMessage();
     refusal(fn () => $config->put('deep', nested(511, [NAN])))->getMessage();
-    return [$read, $counts, $config->flag('deep', false, ['a' => [1]])];
+    return [$read, $counts, $config->flag('deep', false, ['a' => nested(4, 1, 0)])];
 });
 $fiber->start();
 $fiber->resume();
@@ -61,17 +62,20 @@ PYTHON_CALLS = """
 import concurrent.futures, functools, json, os, sys, threading
 import cfgstore
 
-def nested(levels):
-    return functools.reduce(lambda value, _: {"a": value}, range(levels), 1)
+def nested(levels, wrap=lambda value: {"a": value}):
+    return functools.reduce(lambda value, _: wrap(value), range(levels), 1)
 
 def calls():
-    with cfgstore.open(**json.loads(sys.argv[1])) as config:
+    with cfgstore.open(keyring="env:KEYRING", **json.loads(sys.argv[1])) as config:
         with config.lock("lock"):
             first = config.put("deep", deep)
         config.put_job("jobs", deep)
         config.put_bytes("flags/deep", os.environ["FLAG"].encode())
         config.put("t/" * 64, deep)
-        assert config.flag("deep", False, {"a": [1]})
+        assert config.flag("deep", False, {"a": [[[[1]]]]})
+        assert config.flag_details("deep", False, {"a": nested(48, lambda value: [value])}).error == "INVALID_CONTEXT"
+        config.put("secret", 1)
+        assert config.get("secret") == 1
         assert config.get("deep", frozen=True)["a"]
         try:
             config.services().register("web", meta=nested(60))
@@ -122,7 +126,8 @@ def test_a_small_fiber_uses_tls(world, host):
 def test_a_small_python_thread_makes_every_kind_of_call(world, host, address):
     options = {"autostart": {}, "embedded": {"address": f"embedded:{world.dir}/inside"}}.get(address)
     options = dict(zip(["address", "ca_file"], tls_store(world), strict=True)) if options is None else options
-    assert run(sys.executable, "-c", PYTHON_CALLS, json.dumps(options), env=host.env()).stdout == "True\n"
+    env = host.env(KEYRING=KEYRING)
+    assert run(sys.executable, "-c", PYTHON_CALLS, json.dumps(options), env=env).stdout == "True\n"
 
 
 @pytest.mark.parametrize("address", ["autostart", "https"])

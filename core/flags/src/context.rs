@@ -53,12 +53,15 @@ pub enum Shape<'a, Items> {
 /// Reads the attributes for one evaluation, and counts them against [`MAX_CONTEXT_BYTES`].
 pub(crate) struct AttributeReader {
     remaining_bytes: usize,
+    /// How deeply the lists of an attribute may be nested.
+    max_depth: usize,
 }
 
 impl AttributeReader {
-    pub fn new() -> AttributeReader {
+    pub fn new(max_depth: usize) -> AttributeReader {
         AttributeReader {
             remaining_bytes: MAX_CONTEXT_BYTES,
+            max_depth,
         }
     }
 
@@ -134,7 +137,7 @@ impl AttributeReader {
                 self.charge_bytes(text.len())?;
                 Value::Text(text)
             }
-            Shape::List(_) if depth == MAX_DEPTH => return Err(too_large_error()),
+            Shape::List(_) if depth == self.max_depth => return Err(too_large_error(depth)),
             Shape::List(items) => {
                 // `collect` would add several frames to each level of the recursion.
                 let mut values = Vec::new();
@@ -153,7 +156,7 @@ impl AttributeReader {
         self.remaining_bytes = self
             .remaining_bytes
             .checked_sub(bytes)
-            .ok_or_else(too_large_error)?;
+            .ok_or_else(|| too_large_error(self.max_depth))?;
         Ok(())
     }
 }
@@ -164,16 +167,16 @@ fn unsupported_type_error() -> FlagError {
     FlagError::new(FlagErrorCode::InvalidContext, message)
 }
 
-fn too_large_error() -> FlagError {
+fn too_large_error(max_depth: usize) -> FlagError {
     let message =
-        format!("the context has more than {MAX_CONTEXT_BYTES} bytes or {MAX_DEPTH} levels; pass less");
+        format!("the context has more than {MAX_CONTEXT_BYTES} bytes or {max_depth} levels; pass less");
     FlagError::new(FlagErrorCode::InvalidContext, message)
 }
 
 /// Reads a context from JSON. An empty text is a context without attributes.
 pub fn parse_context(text: &[u8]) -> Result<Json, FlagError> {
     if text.len() > MAX_CONTEXT_BYTES || depth(&String::from_utf8_lossy(text)) > MAX_DEPTH {
-        return Err(too_large_error());
+        return Err(too_large_error(MAX_DEPTH));
     }
     let parsed = serde_json::from_slice(if text.is_empty() { b"null" } else { text });
     parsed.map_err(|error| {

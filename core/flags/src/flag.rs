@@ -32,6 +32,9 @@ use crate::wording::{DefinitionError, EvaluationError};
 pub const MAX_DEFINITION_BYTES: usize = 64 << 10;
 /// Limit for `targeting` without white space.
 pub(crate) const MAX_RULE_BYTES: usize = 16 << 10;
+/// Limit for the levels of a definition and of an attribute's lists together. An evaluation recurses through both, on a
+/// stack that may be small.
+const MAX_COMBINED_DEPTH: usize = MAX_DEPTH + 4;
 /// The fields that a definition may have. The last three are common in flagd's files, and have no effect on
 /// an evaluation.
 pub(crate) const FIELDS: [&str; 8] = [
@@ -116,6 +119,7 @@ pub struct Flag {
     /// The name of the variant that applies if no rule chooses one, or null.
     default: Value<'static>,
     pub(crate) rule: Option<Rule>,
+    pub(crate) max_attribute_depth: usize,
     /// The first mistake that readers tolerate and writers refuse.
     mistake: Option<InvalidFlag>,
 }
@@ -266,7 +270,9 @@ impl Flag {
             None => None,
         };
 
+        let depth = json::depth(&String::from_utf8_lossy(definition));
         Ok(Flag {
+            max_attribute_depth: MAX_DEPTH.min(MAX_COMBINED_DEPTH - depth),
             name: Value::owned_text(name),
             is_enabled,
             is_off: is_turned_off || is_stored_false,
@@ -351,7 +357,7 @@ impl Flag {
             name: &self.name,
             context,
             now_unix_ms,
-            reader: AttributeReader::new(),
+            reader: AttributeReader::new(self.max_attribute_depth),
             explanation,
         }
     }

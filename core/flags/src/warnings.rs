@@ -35,7 +35,7 @@ impl Flag {
     /// Returns warnings about the rule, and about the types of the attributes in `context`, which may be null.
     pub fn warnings(&self, context: &Json) -> BTreeSet<String> {
         let mut warnings = BTreeSet::new();
-        let mut reader = AttributeReader::new();
+        let mut reader = AttributeReader::new(self.max_attribute_depth);
         for part in self.all_subrules() {
             match part {
                 Rule::Fractional(arguments) => warnings.extend(split_warning(arguments)),

@@ -16,7 +16,7 @@ use cfgstore_client::blocking::{Client, Mode};
 use cfgstore_client::host::{HostPaths, explain_denial};
 use cfgstore_client::{
     Address, AgentStatus, Error, ErrorKind, LiveKeyring, Options, RequireEndpoints, SecuritySettings, cause,
-    join_token, trust,
+    join_token, on_spare_stack, trust,
 };
 use cfgstore_mirror::{GenerationChanges, ReadError, Reader, Snapshot};
 
@@ -138,7 +138,7 @@ impl Source {
     /// Validates the settings. The mirror and the connections are opened on first use. The source can
     /// [park](Source::park), so it must stay on one thread.
     pub fn new(settings: Settings) -> Result<Source, Error> {
-        let (tls, credentials) = settings.security.resolve()?;
+        let (tls, credentials) = on_spare_stack(|| settings.security.resolve())?;
         let address = match Address::parse_with(&settings.endpoints, &tls)? {
             // Reads come from this host's memory, so members are always reached through an agent.
             Address::Members(members) => Address::Agent(members),
@@ -161,7 +161,7 @@ impl Source {
         Ok(Source {
             waits_for_mirror: true,
             may_park: true,
-            ..Source::with_options(options, Mode::NoThread)?
+            ..on_spare_stack(|| Source::with_options(options, Mode::NoThread))?
         })
     }
 
