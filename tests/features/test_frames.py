@@ -77,6 +77,7 @@ def test_a_host_offers_frames_and_serves_one_call_after_another(world, host):
 
 REFUSED = {
     "a long head": (announce(HEAD, (16 << 10) + 1), RESOURCE_EXHAUSTED),
+    "many short headers": (frame(HEAD, PUT + b"a:\n" * 5_000) + frame(MESSAGE), RESOURCE_EXHAUSTED),
     "a long message": (frame(HEAD, PUT) + announce(MESSAGE, 300 << 20), RESOURCE_EXHAUSTED),
     "a stream": (frame(HEAD, b"/etcdserverpb.Watch/Watch\n") + frame(MESSAGE), UNIMPLEMENTED),
     "no head": (frame(MESSAGE), INTERNAL),

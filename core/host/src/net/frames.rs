@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cfgstore_proto::frames::{self, RequestHead};
+use cfgstore_proto::frames::{self, MAX_HEAD_BYTES, RequestHead};
 use cfgstore_server_base::config::HostConfig;
 use cfgstore_server_base::stop::Stop;
 use futures_util::FutureExt;
@@ -29,6 +29,8 @@ use crate::net::http2::{PIECE_BYTES, Responder, Unsent, UnsentBytes};
 
 /// Most requests arrive in one read of this size.
 const READ_BYTES: usize = 4 << 10;
+/// What HTTP/2 adds to the size of each header.
+const HEADER_OVERHEAD_BYTES: usize = 32;
 
 type Pieces = mpsc::Sender<Result<Frame<Bytes>, Status>>;
 
@@ -94,7 +96,7 @@ impl Client {
                 return Ok(None);
             }
             if let Some(decoded) = frames::decode_request(&self.received).transpose() {
-                return Ok(Some(decoded));
+                return Ok(Some(decoded.and_then(within_header_limit)));
             }
         }
     }
@@ -190,6 +192,18 @@ impl Client {
             _ = self.unsent.leaves_in_time(leaving) => Err(unread()),
         }
     }
+}
+
+/// Counts the metadata as HTTP/2 does. An agent forwards it, and thousands of short headers would make the member close
+/// the connection that carries the calls of the whole host.
+fn within_header_limit(head: RequestHead) -> Result<RequestHead, Status> {
+    let bytes = head.body_start + HEADER_OVERHEAD_BYTES * head.parts.headers.len();
+    if bytes > MAX_HEAD_BYTES {
+        return Err(Status::resource_exhausted(format!(
+            "cfgstore: the metadata of this call takes {bytes} bytes, but the limit is {MAX_HEAD_BYTES}"
+        )));
+    }
+    Ok(head)
 }
 
 fn out_of_turn() -> io::Error {
