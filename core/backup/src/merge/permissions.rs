@@ -73,7 +73,7 @@ pub(super) fn revoked_from_roles(backup: &Auth, merged: &Auth) -> Vec<RoleRevoca
         };
         for permission in old.permissions().iter().filter(reads) {
             let mut remaining = role.permissions().iter().filter(reads);
-            if !remaining.any(|it| it.key == permission.key && it.range_end == permission.range_end) {
+            if !remaining.any(|kept| kept.key == permission.key && kept.range_end == permission.range_end) {
                 revoked.push(RoleRevocation::of_range(
                     name,
                     &permission.key,

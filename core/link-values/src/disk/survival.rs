@@ -141,7 +141,7 @@ impl SurvivalFacts<'_> {
         let restore = server
             .restore
             .as_ref()
-            .filter(|it| it.cluster_id == self.mirror_cluster_id);
+            .filter(|restore| restore.cluster_id == self.mirror_cluster_id);
         server.is_current
             && !server.is_container
             && matches!(
