@@ -33,7 +33,7 @@ use ext_php_rs::zend::ExecuteData;
 use super::declared::VariableSet;
 use super::facts::STARTUP_ENV;
 use super::hooks::OriginalFn;
-use super::restart::{self, Loop, MESSENGER_CLASS, Readiness, Restart, Sign, Trial};
+use super::restart::{self, Loop, MESSENGER_CLASS, REDIS_CONNECTION_CLASS, Readiness, Restart, Sign, Trial};
 use super::succession::{self, WorkerLifecycle};
 use super::sys::{self, Handler};
 use super::{left_out, wording};
@@ -67,7 +67,7 @@ static ORIGINALS: [OriginalFn<Handler>; HOOKED_FUNCTIONS.len()] =
     [const { OriginalFn::new() }; HOOKED_FUNCTIONS.len()];
 
 /// A busy Messenger without its signal listeners calls none of those. But it reads the clock before each message, with
-/// `microtime()` or by creating a date.
+/// `microtime()` or by creating a date. Laravel does so before it waits for Redis.
 static MICROTIME: OriginalFn<Handler> = OriginalFn::new();
 static NEW_DATE: OriginalFn<Handler> = OriginalFn::new();
 
@@ -187,10 +187,15 @@ impl WorkerMonitor {
                 // SAFETY: this happens once, and the name is a C string.
                 unsafe { original.wrap(sys::cfg_function_handler(name.as_ptr()), wrapper) };
             }
-            if manual_role == Role::ManualRestartMessenger || command.name() == symfony::CONSOLE_NAME {
+            let may_be_messenger =
+                manual_role == Role::ManualRestartMessenger || command.name() == symfony::CONSOLE_NAME;
+            if may_be_messenger || manual_role.is_queue_worker() {
+                // SAFETY: as above.
+                unsafe { MICROTIME.wrap(sys::cfg_function_handler(c"microtime".as_ptr()), microtime) };
+            }
+            if may_be_messenger {
                 // SAFETY: as above.
                 unsafe {
-                    MICROTIME.wrap(sys::cfg_function_handler(c"microtime".as_ptr()), microtime);
                     NEW_DATE.wrap(
                         restart::sys::cfg_constructor_handler(c"datetimeimmutable".as_ptr()),
                         new_date,
@@ -550,8 +555,14 @@ unsafe fn read_clock(original: &OriginalFn<Handler>, frame: *mut ExecuteData, re
     // SAFETY: the caller guarantees all arguments.
     unsafe {
         original.get()(frame, result);
-        if calling_class(frame) == MESSENGER_CLASS {
+        let (class, worker) = (calling_class(frame), &globals().env.worker);
+        if class == MESSENGER_CLASS {
             check(frame, MESSENGER_CLASS, Sign::Clock);
+        } else if class == REDIS_CONNECTION_CLASS
+            && !worker.readiness.has_come_up()
+            && restart::is_about_to_block(frame)
+        {
+            boundary(|| worker.report_if_come_up(Loop::Laravel, Sign::Blocking));
         }
     }
 }

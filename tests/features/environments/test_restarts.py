@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import signal
 import socket
 import time
@@ -10,7 +11,7 @@ import harness
 import pytest
 from features.environments import extensions
 from features.environments.frameworks import FETCH, LARAVEL, SYMFONY
-from features.environments.queues import Queue, change_twenty_times, check_stream, install_all
+from features.environments.queues import HORIZON_SETTINGS, Queue, change_twenty_times, check_stream, install_all
 from features.environments.status import hosts, start, until_current, until_found
 from features.environments.test_links import ENV, Site
 from harness import PATIENCE_SECS, eventually
@@ -212,6 +213,38 @@ def test_a_restarted_worker_is_current_during_its_first_job_and_without_one(site
     site.set("MAIL_FROM_NAME=v2")
     until_current(site.host)
     assert worker.log().count("restarts with") == 2 and check_stream(queue.log.read_text()) == ["v0", "v1"]
+
+
+@pytest.mark.fetches(*FETCH)
+def test_a_restarted_laravel_is_current_while_it_waits_for_redis_without_a_limit(site):
+    files = [file for file in extensions.installed_files() if file.stem.endswith(("-igbinary", "-redis"))]
+    if not shutil.which("redis-server") or not any("redis" in file.name for file in files):
+        pytest.skip("it needs redis-server and PHP's extension redis")
+    for file in files:
+        site.write(f"../ini/{file.name}", file.read_text())
+    queue = Queue.install(LARAVEL, site.dir / "app")
+    for name in "queue", "database":
+        settings = HORIZON_SETTINGS[name].replace("'queue' =>", "'block_for' => 0, 'queue' =>")
+        site.write(f"app/config/{name}.php", f"<?php return {settings};")
+    address = queue.dir / "redis.sock"
+    site.world.spawn("redis-server", "--port", "0", "--unixsocket", address, "--dir", queue.dir)
+    eventually(address.exists)
+    link(site, [queue])
+    worker = site.world.spawn(*queue.console("queue:work redis --sleep=0").split(), env=site.host.env())
+    eventually(lambda: "blocked_clients:1" in site.sh(f"redis-cli -s {address} info clients"))
+
+    def wake_until_restart():
+        if "restarts with" in worker.log():
+            return True
+        # The worker looks for a change only when its wait ends. Nothing stays in Redis that could wake its successor.
+        site.sh(f"redis-cli -s {address} client unblock {blocked}")
+        return False
+
+    clients = site.sh(f"redis-cli -s {address} client list").splitlines()
+    (blocked,) = (re.match(r"id=(\d+)", line)[1] for line in clients if "cmd=blpop" in line)
+    site.set("MAIL_FROM_NAME=v1")
+    eventually(wake_until_restart)
+    until_current(site.host)
 
 
 @pytest.mark.fetches(*FETCH)

@@ -56,7 +56,7 @@ pub struct WorkerStatus {
     /// Whether a worker in its slot has left for a change, and none has worked there since.
     pub is_after_change: bool,
     /// Whether it is starting after a change, and its queue has not answered yet. This has no time limit, because a
-    /// connection to a wrong address may hang for minutes. A blocking queue has delayed the predecessor as much.
+    /// connection to a wrong address may hang for minutes.
     #[serde(default)]
     pub is_awaited: bool,
 }

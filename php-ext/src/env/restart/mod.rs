@@ -27,7 +27,7 @@ use crate::failure::{Result, ignore_panic};
 pub use loops::{Loop, MESSENGER_CLASS, add_listeners, is_in_outermost_command};
 use origin::{Origin, StandardStreams};
 use progress::Progress;
-pub use readiness::{Readiness, Sign};
+pub use readiness::{REDIS_CONNECTION_CLASS, Readiness, Sign, is_about_to_block};
 pub use trial::{Retry, Trial};
 
 /// The variable that holds the [`Handover`] as JSON. The application never sees it.

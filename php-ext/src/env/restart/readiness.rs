@@ -6,11 +6,18 @@ use std::ffi::CStr;
 
 use cfgstore_links::frameworks::laravel::{HORIZON_MASTER_CLASS, QUEUE_WORKER_CLASS};
 
+use ext_php_rs::zend::ExecuteData;
+
 use super::loops::Loop;
-use super::sys::{Variable, count_calls};
+use super::sys::{Variable, cfg_first_argument, count_calls};
+use crate::engine::zval;
 
 /// Laravel asks its queue in this method, and sleeps there only after an exception.
 const NEXT_JOB_METHOD: &CStr = c"getNextJob";
+/// This class reads the clock before each command to Redis, in a method whose first argument is the command.
+pub const REDIS_CONNECTION_CLASS: &[u8] = br"Illuminate\Redis\Connections\Connection";
+/// This method asks Redis for a job. If the answer is that there is none, it may wait for one without a limit.
+const REDIS_NEXT_JOB: (&[u8], &CStr) = (br"Illuminate\Queue\RedisQueue", c"retrieveNextJob");
 
 /// The call with which a loop has given a sign of life.
 #[derive(Clone, Copy, PartialEq)]
@@ -20,6 +27,8 @@ pub enum Sign {
     Pause,
     /// Laravel has asked its queue, and is about to run the job, if it has got one.
     BeforeJob,
+    /// Laravel has found its queue in Redis empty, and waits there for a job.
+    Blocking,
     /// Messenger has read the clock, as it does before it asks its queue. Without our listeners, a busy one may give no
     /// further sign, so this is `Other` then.
     Clock,
@@ -44,7 +53,7 @@ impl Readiness {
     pub fn on_sign(&self, worker_loop: Loop, sign: Sign) -> bool {
         let has_earlier_sign = self.has_earlier_sign.replace(true);
         self.has_come_up.set(match (worker_loop, sign) {
-            (_, Sign::Pause) => true,
+            (_, Sign::Pause | Sign::Blocking) => true,
             (Loop::Laravel, Sign::Sleep) if count_calls(QUEUE_WORKER_CLASS, NEXT_JOB_METHOD) > 0 => {
                 self.has_queue_failed.set(true);
                 false
@@ -57,6 +66,19 @@ impl Readiness {
         });
         self.has_come_up()
     }
+}
+
+/// Returns whether a reading of the clock is a [`Sign::Blocking`].
+///
+/// # Safety
+/// `frame` must be running, and a method of [`REDIS_CONNECTION_CLASS`] must have called it.
+pub unsafe fn is_about_to_block(frame: *mut ExecuteData) -> bool {
+    // SAFETY: the caller guarantees both frames, which own their arguments.
+    let command = unsafe { cfg_first_argument((*frame).prev_execute_data).as_ref() };
+    command
+        .and_then(zval::as_string)
+        .is_some_and(|name| zval::bytes(name) == b"blpop")
+        && count_calls(REDIS_NEXT_JOB.0, REDIS_NEXT_JOB.1) > 0
 }
 
 fn count_supervisors() -> Option<f64> {
