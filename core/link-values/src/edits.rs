@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use cfgstore_client::environment::Stored;
+use cfgstore_client::environment::{Stored, Text};
 use cfgstore_common::fnv1a;
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::dotenv::{self, EDIT_RECORD, ReadText, Values};
@@ -39,9 +39,14 @@ impl StoredState {
             return None;
         }
         Some(StoredState {
-            hash: fold_to_u32(fnv1a(&stored.clone().encode())),
+            hash: hash_of(stored.clone()),
             revision: revision.unwrap_or(UNKNOWN_REVISION),
         })
+    }
+
+    /// Returns whether the variable is stored as this very text, and so refers to no secret.
+    pub fn is_literal(self, value: &str) -> bool {
+        self.hash == hash_of(Stored::Plain(Text::literal(value)))
     }
 
     /// Returns the record of an edit of this variable, as a line.
@@ -59,6 +64,10 @@ impl StoredState {
         };
         text.lines().filter_map(parse_record).any(is_same)
     }
+}
+
+fn hash_of(stored: Stored) -> u32 {
+    fold_to_u32(fnv1a(&stored.encode()))
 }
 
 fn parse_record(line: &str) -> Option<(&str, StoredState)> {
@@ -92,8 +101,6 @@ pub fn find_applied_edits(
 
 #[cfg(test)]
 mod tests {
-    use cfgstore_client::environment::Text;
-
     use super::*;
 
     /// Sites have such lines in their files, so this fixture never changes.

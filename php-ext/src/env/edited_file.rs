@@ -8,7 +8,7 @@
 //!
 //! An edit that stays makes the host outdated. A later write to the store *overrules* it. If a web request then writes
 //! that line again, its user may have chosen the value anew, or may never have seen it. The file cannot show which. So
-//! the write is refused, and the line is removed, after which a second save has only one meaning.
+//! the write is refused, and the line gets the stored value, after which a second save has only one meaning.
 
 use std::cell::{Cell, OnceCell};
 use std::collections::BTreeMap;
@@ -45,7 +45,7 @@ pub enum Refusal {
     /// The write repeats overruled values.
     Overruled {
         names: Vec<String>,
-        /// The file's first text without their lines, if those can be removed.
+        /// The file's first text without those values, if they can be taken out.
         cleaned: Option<String>,
     },
     /// The record could not be written.
@@ -310,7 +310,7 @@ impl Edit<'_> {
         names
     }
 
-    /// Returns the file's first text without the lines and records of some variables, if it is safe to remove them.
+    /// Returns the file's first text without the overruled values of some variables, if it is safe to change their lines.
     fn first_text_without(&self, names: &[String]) -> Option<String> {
         let may_span_lines =
             |name: &String| self.lines[name].as_ref().is_none_or(|value| value.contains('\n'));
@@ -319,8 +319,7 @@ impl Edit<'_> {
         }
         let mut text = String::from_utf8(self.written.first_bytes.clone()?).ok()?;
         for name in names {
-            text = self.without_assignment(&text, name)?;
-            text = without_lines(&text, |line| dotenv::has_edit_record(line, name));
+            text = self.with_stored_value(&text, name)?;
         }
         Some(text)
     }
@@ -355,21 +354,35 @@ impl Edit<'_> {
         Ok(())
     }
 
-    /// Returns the file's `text` without a variable, or `None` if that would change any other.
-    fn without_assignment(&self, text: &str, name: &str) -> Option<String> {
+    /// Returns the file's `text` with a variable's stored value, because many pages can only replace a line that exists.
+    /// A value that has references or needs escapes gets no line. Returns `None` if any other variable would change.
+    fn with_stored_value(&self, text: &str, name: &str) -> Option<String> {
         let values_of = |text: &str| {
             let (file, files) = (&self.file, std::slice::from_ref(&self.file));
             let lines =
                 dotenv::read_last_assignments(&EarlierText { file, text }, files, &self.stored_values);
             BTreeMap::from_iter(lines.into_iter().map(|(name, line)| (name, line.value)))
         };
-        let shorter = without_lines(text, |line| {
-            let assignment = line.trim_start().trim_start_matches("export ").split_once('=');
-            assignment.is_some_and(|(assigned, _)| assigned.trim() == name)
-        });
+        let (state, value) = (self.stored.editable.get(name)?, self.stored_values.get(name)?);
+        let needs_escape = |char: char| char.is_control() || "'\\".contains(char);
+        let is_writable = state.is_literal(value) && !value.contains(needs_escape);
+        let is_bare = |char: char| char.is_ascii_alphanumeric() || "_-./:@".contains(char);
+        let quote = if value.chars().all(is_bare) { "" } else { "'" };
+
+        let mut changed = String::new();
+        for line in text.split_inclusive('\n') {
+            let assigns = |start: &&str| start.trim().trim_start_matches("export ").trim() == name;
+            match line.split_once('=').map(|(start, _)| start).filter(assigns) {
+                Some(start) if is_writable => changed.extend([start, "=", quote, value, quote, "\n"]),
+                Some(_) => {}
+                None => changed += line,
+            }
+        }
+
         let mut expected = values_of(text);
         expected.remove(name);
-        (values_of(&shorter) == expected).then_some(shorter)
+        expected.extend(is_writable.then(|| (name.to_owned(), Some(value.clone()))));
+        (values_of(&changed) == expected).then_some(changed)
     }
 
     /// Returns the names in the file whose lines have no effect.

@@ -127,7 +127,7 @@ pub fn edit_refused(link: &Link, file: &Path, refusal: &Refusal) -> String {
                 names.join(", ")
             ),
             if cleaned.is_some() {
-                "their lines are now removed, so reload the page, and save again"
+                "the file no longer has them, so reload the page, and save again"
             } else {
                 "delete their lines from the file, and save again"
             },

@@ -26,6 +26,9 @@ foreach (array_replace(array_combine($lines[1], $lines[2]), $form) as $name => $
 echo @(%s) ? 'saved ' . getenv('HOST') : error_get_last()['message'];"""
 APPENDING_PAGE = """<?php
 echo @file_put_contents(__DIR__ . '/../.env', "$_SERVER[QUERY_STRING]\\n", FILE_APPEND) ? 'saved' : 'failed';"""
+REPLACING_PAGE = """<?php $file = __DIR__ . '/../.env';
+$text = preg_replace('/^HOST=.*/m', "HOST=$_GET[HOST]", file_get_contents($file));
+echo @file_put_contents($file, $text) ? 'saved' : 'failed';"""
 LINE_BY_LINE_PAGE = """<?php foreach (file($file = __DIR__ . '/../.env') as $index => $line) {
     @file_put_contents($file, $line, $index ? FILE_APPEND : 0) or exit('failed');
 }"""
@@ -44,6 +47,9 @@ class SettingsSite(Site):
 
     def show(self, name="HOST"):
         return self.server.respond(self.page, f"names={name}")[1]
+
+    def lines(self):
+        return [line for line in self.file.read_text().splitlines() if not line.startswith("#")]
 
     def reported(self):
         """Returns what the console and other hosts learn."""
@@ -103,7 +109,7 @@ def test_an_edit_outlasts_a_reboot_and_ends_when_the_store_is_written(site):
     site.set("HOST=db1")
     assert site.show() == "db1"
 
-    # The page cannot change the outdated line into itself, so that line goes.
+    # The page cannot change the outdated line into itself, so that line is corrected.
     assert "save again" in site.save(HOST="db3")
     until_current(site.host)
     assert site.save(HOST="db3") == "saved db3"
@@ -130,7 +136,7 @@ def test_a_save_that_repeats_an_overruled_value_fails_once_and_changes_nothing(w
     site.set("HOST=db3")
     refusal = site.save(HOST="db2", UNSTORED=2)
     assert "has overruled: HOST" in refusal and "save again" in refusal
-    assert site.show() == "db3" and site.file.read_text() == "APP_ENV=prod\nUNSTORED=1\n"
+    assert site.show() == "db3" and site.lines() == ["APP_ENV=prod", "UNSTORED=1", "HOST=db3"]
 
     assert site.save(HOST="db2", UNSTORED=2).startswith("saved")
     assert site.show() == "db2" and "UNSTORED=2" in site.file.read_text()
@@ -150,7 +156,16 @@ def test_a_page_that_writes_line_by_line_loses_none_to_a_refusal(site):
     site.save(HOST="db2", LAST=1)
     site.set("HOST=db3")
     site.settings = site.write("public/lines.php", LINE_BY_LINE_PAGE)
-    assert site.save() == "failed" and site.file.read_text() == "APP_ENV=prod\nUNSTORED=1\nLAST=1\n"
+    assert site.save() == "failed" and site.lines() == ["APP_ENV=prod", "UNSTORED=1", "HOST=db3", "LAST=1"]
+
+
+def test_a_page_that_only_replaces_lines_saves_again_and_no_secret_reaches_the_file(site):
+    site.save(HOST="db2", URL="other")
+    site.set("HOST=db 3", "URL=${DB_PASSWORD}")
+    site.settings = site.write("public/replace.php", REPLACING_PAGE)
+    assert site.save(HOST="db2") == "failed"
+    assert site.lines() == ["APP_ENV=prod", "UNSTORED=1", "HOST='db 3'"]
+    assert site.save(HOST="db2") == "saved" and site.show() == "db2"
 
 
 def test_overruled_records_do_not_pile_up(site):
@@ -161,7 +176,7 @@ def test_overruled_records_do_not_pile_up(site):
         assert site.show() == host and site.file.read_text().count("outranks") == 1
         site.set(f"HOST=not-{host}")
     assert [site.save(OTHER=2) for _ in range(2)] == ["failed", "saved"]
-    assert site.file.read_text() == "APP_ENV=prod\nUNSTORED=1\nOTHER=2\n"
+    assert set(site.lines()) == {"APP_ENV=prod", "UNSTORED=1", "HOST=not-db3", "OTHER=2"}
     site.save(HOST="db3")
     assert site.show() == "db3"
 
