@@ -282,14 +282,14 @@ def test_the_status_keeps_its_verdict_between_the_versions(world, old_build, old
     site.host.ctl(*write[:-1])
     assert worker.wait(PATIENCE_SECS) == 0
     until_found(site.host, "old_values", "worker_left")
-    start(site, "php artisan queue:work")
-    until_found(site.host, "old_values")
     if old_part == "member":
         waited = site.host.try_ctl(*write, "--wait-timeout=3")
         assert waited.returncode == 8 and "a request" in waited.stderr, waited.stderr
     (site.dir / "held").unlink()
     fpm.receive(request)
     site.host.ctl(*write, f"--wait-timeout={PATIENCE_SECS}")
+    until_found(site.host, "worker_left")
+    start(site, "php artisan queue:work")
     until_current(site.host)
 
 
