@@ -1,10 +1,11 @@
-"""What notification rules do with Slack's channels, and with a mail server that does not say goodbye."""
+"""What notification rules do with Slack's channels, a slow webhook, and a mail server that does not say goodbye."""
 
+import http.server
 import json
 import socketserver
 import threading
 
-from harness import eventually
+from harness import BUILD, eventually, run
 
 SLACK = "https://hooks.slack.com/services/T/B/hunter2"
 
@@ -30,6 +31,38 @@ def test_a_channel_is_refused_for_slacks_own_webhooks_unless_the_rule_already_ha
     assert set_rule("stored", "file:slack", "--values").returncode == 0
     assert set_rule("stored", "file:slack", "--channel=other").returncode == 2
     assert set_rule("stored", "file:slack", "--channel=").returncode == 0
+
+
+class SlowWebhook(http.server.BaseHTTPRequestHandler):
+    """Fails until the server is repaired. It then accepts each message, once it may answer."""
+
+    def do_POST(self):
+        body = self.rfile.read(int(self.headers["Content-Length"]))
+        is_repaired = self.server.is_repaired
+        if is_repaired:
+            self.server.accepted.append(body)
+            self.server.may_answer.wait(60)
+        self.send_response(204 if is_repaired else 500)
+        self.end_headers()
+
+
+def test_a_dead_letter_reaches_a_slow_target_once_although_the_retry_times_out(world):
+    server = world.enter_context(http.server.ThreadingHTTPServer(("127.0.0.1", 0), SlowWebhook))
+    server.is_repaired, server.accepted, server.may_answer = False, [], threading.Event()
+    threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+    world.callback(server.shutdown)
+    store = world.store("--notify-give-up-after=1s")
+    store.ctl("notify", "set", "site", "--prefix=/shop/", f"--webhook=http://127.0.0.1:{server.server_address[1]}/")
+    store.ctl("put", "/shop/limit", "1")
+    eventually(lambda: "1 dead letters" in store.ctl("notify", "list"))
+
+    server.is_repaired = True
+    impatient = BUILD / "cfgctl", f"--endpoints={store.socket}", "--timeout=0.5", "notify", "retry", "site"
+    eventually(lambda: run(*impatient, check=False, env=store.env()).returncode != 0 and bool(server.accepted))
+    assert run(*impatient, check=False, env=store.env()).returncode != 0
+    server.may_answer.set()
+    assert "0 dead letters left" in store.ctl("notify", "retry", "site")
+    assert len(server.accepted) == 1
 
 
 class MailSession(socketserver.StreamRequestHandler):

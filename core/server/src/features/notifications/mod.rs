@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_notify::{Policy, Rule, Secrets, Sender};
+use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 
 use crate::context::Context;
@@ -32,6 +33,8 @@ pub(crate) struct Notifier {
     sender: Sender,
     stats: Stats,
     policy: Policy,
+    /// Held while dead letters are resent, so that a second call does not send the same ones.
+    resending: Arc<Mutex<()>>,
 }
 
 pub(super) fn start(ctx: &Arc<Context>, tasks: &mut Tasks) -> Arc<Notifier> {
@@ -46,6 +49,7 @@ pub(super) fn start(ctx: &Arc<Context>, tasks: &mut Tasks) -> Arc<Notifier> {
             give_up_after: config.notify_give_up_after,
             ..Policy::default()
         },
+        resending: Arc::default(),
     });
     ctx.metrics.registry.register(&notifier);
     tasks.lead(&notifier, Dispatcher::new);

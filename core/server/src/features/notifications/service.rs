@@ -1,6 +1,7 @@
 //! The `cfgstore.v1.Notifications` service, which manages notification rules and dead letters.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,7 +22,7 @@ use tonic::{Code, Response, Status};
 use super::history::messages_between;
 use super::{Notifier, events};
 
-/// Time limit for resending dead letters in one call. The remaining ones need another call.
+/// The time that one call aims to take for resending dead letters. The remaining ones need another call.
 const RETRY_FOR: Duration = Duration::from_secs(3);
 /// Maximum number of messages resent for one dead letter.
 const MAX_MESSAGES_PER_LETTER: usize = 1_000;
@@ -124,42 +125,40 @@ impl Notifier {
 
     /// Any member can resend, because dead letters need no ordering relative to the leader's deliveries.
     pub async fn retry_dead_letters(
-        &self,
+        self: &Arc<Self>,
         request: Request<pb::RetryDeadLettersRequest>,
     ) -> Reply<pb::RetryDeadLettersResponse> {
         let caller = request.caller();
         request.describe(|request| format!("rule {}", request.name));
         let request = request.into_inner();
         self.ctx.read_as_root(&caller).await?;
-        let known = self.find(&request.name)?;
-        let ids: HashSet<u64> = request.ids.iter().copied().collect();
-        let wanted = |letter: &&DeadLetter| ids.is_empty() || ids.contains(&letter.id);
-        let letters: Vec<DeadLetter> = known.dead_letters.iter().filter(wanted).cloned().collect();
         if request.only_forget {
+            let letters = selected(&self.find(&request.name)?, &request.ids);
             let ids = letters.iter().map(|letter| letter.id).collect();
             self.forget(&caller, &request.name, ids).await?;
             return self.retried(&request.name, 0);
         }
-        let rule = Rule::from_bytes(&known.rule).map_err(Status::failed_precondition)?;
+
+        // The work outlives a client that gives up, so that a letter which a slow target accepts is still removed.
         let until = Instant::now() + RETRY_FOR;
-        let mut delivered = Vec::new();
-        for letter in letters {
-            match self.resend(&rule, &letter, until).await {
-                Ok(true) => delivered.push(letter.id),
-                // The changes of this dead letter were pruned.
-                Ok(false) => {}
-                Err(failure) => {
-                    tracing::info!(rule = %rule.name, %failure, "a dead letter could not be delivered");
-                    break;
-                }
-            }
-        }
-        let count = delivered.len() as u64;
-        if count > 0 {
-            self.forget(&caller, &request.name, delivered).await?;
-        }
-        self.retried(&request.name, count)
+        let turn = self.resending.clone().lock_owned().await;
+        let notifier = self.clone();
+        let resending = tokio::spawn(async move {
+            let _turn = turn;
+            let delivered = notifier.resend_selected(&caller, &request, until).await?;
+            notifier.retried(&request.name, delivered)
+        });
+        resending
+            .await
+            .map_err(|error| Status::internal(format!("the retry has stopped: {error}")))?
     }
+}
+
+/// Returns the dead letters with these ids, or all if there are no ids.
+fn selected(rule: &NotificationRule, ids: &[u64]) -> Vec<DeadLetter> {
+    let ids: HashSet<u64> = ids.iter().copied().collect();
+    let is_wanted = |letter: &&DeadLetter| ids.is_empty() || ids.contains(&letter.id);
+    rule.dead_letters.iter().filter(is_wanted).cloned().collect()
 }
 
 impl Notifier {
@@ -189,8 +188,41 @@ impl Notifier {
         self.ctx.propose(caller.clone(), command).await.map(drop)
     }
 
+    /// Resends dead letters until one fails or the next would probably end after `until`. Removes the delivered ones, and
+    /// returns their number. A letter is never cut short, because the target would then get it twice.
+    async fn resend_selected(
+        &self,
+        caller: &Caller,
+        request: &pb::RetryDeadLettersRequest,
+        until: Instant,
+    ) -> Result<u64, Status> {
+        let known = self.find(&request.name)?;
+        let rule = Rule::from_bytes(&known.rule).map_err(Status::failed_precondition)?;
+        let mut delivered = Vec::new();
+        for letter in selected(&known, &request.ids) {
+            let started = Instant::now();
+            match self.resend(&rule, &letter).await {
+                Ok(true) => delivered.push(letter.id),
+                // The changes of this dead letter were pruned.
+                Ok(false) => continue,
+                Err(failure) => {
+                    tracing::info!(rule = %rule.name, %failure, "a dead letter could not be delivered");
+                    break;
+                }
+            }
+            if Instant::now() + started.elapsed() > until {
+                break;
+            }
+        }
+        let count = delivered.len() as u64;
+        if count > 0 {
+            self.forget(caller, &request.name, delivered).await?;
+        }
+        Ok(count)
+    }
+
     /// Resends the changes of a dead letter that are still in the change log. Returns whether there were any.
-    async fn resend(&self, rule: &Rule, letter: &DeadLetter, until: Instant) -> Result<bool, Failure> {
+    async fn resend(&self, rule: &Rule, letter: &DeadLetter) -> Result<bool, Failure> {
         if letter.reason == HISTORY_LOST {
             return Ok(false);
         }
@@ -211,11 +243,7 @@ impl Notifier {
             return Ok(false);
         }
         for message in &messages {
-            let attempt = self.sender.send(rule, message, now_unix_ms() as i64);
-            match tokio::time::timeout_at(until, attempt).await {
-                Ok(outcome) => outcome?,
-                Err(_) => return Err(Failure::transient("the time limit for one call was reached")),
-            }
+            self.sender.send(rule, message, now_unix_ms() as i64).await?;
         }
         Ok(true)
     }
