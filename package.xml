@@ -379,6 +379,7 @@
    <file name="core/cli/src/steps/wait/deadline.rs" role="src"/>
    <file name="core/cli/src/steps/wait/environment.rs" role="src"/>
    <file name="core/cli/src/steps/wait/hosts.rs" role="src"/>
+   <file name="core/cli/src/steps/wait/last_release.rs" role="src"/>
    <file name="core/cli/src/steps/wrong_store.rs" role="src"/>
    <file name="core/cli/src/sys.rs" role="src"/>
    <file name="core/cli/src/sys/init.rs" role="src"/>
@@ -541,6 +542,7 @@
    <file name="core/client/src/sys/mod.rs" role="src"/>
    <file name="core/client/src/sys/poll.rs" role="src"/>
    <file name="core/client/src/sys/process.rs" role="src"/>
+   <file name="core/client/src/sys/stack.rs" role="src"/>
    <file name="core/client/src/trace.rs" role="src"/>
    <file name="core/client/src/transport/call.rs" role="src"/>
    <file name="core/client/src/transport/connect_mutex.rs" role="src"/>
@@ -549,6 +551,7 @@
    <file name="core/client/src/transport/endpoint.rs" role="src"/>
    <file name="core/client/src/transport/etcd.rs" role="src"/>
    <file name="core/client/src/transport/first_read.rs" role="src"/>
+   <file name="core/client/src/transport/frames.rs" role="src"/>
    <file name="core/client/src/transport/http.rs" role="src"/>
    <file name="core/client/src/transport/interrupt.rs" role="src"/>
    <file name="core/client/src/transport/listed_members.rs" role="src"/>
@@ -1197,6 +1200,7 @@
    <file name="core/host/src/host/applied_rights.rs" role="src"/>
    <file name="core/host/src/host/decryption.rs" role="src"/>
    <file name="core/host/src/host/displaced/files.rs" role="src"/>
+   <file name="core/host/src/host/displaced/loans.rs" role="src"/>
    <file name="core/host/src/host/displaced/mod.rs" role="src"/>
    <file name="core/host/src/host/displaced/overlay.rs" role="src"/>
    <file name="core/host/src/host/displaced/restore.rs" role="src"/>
@@ -1204,6 +1208,7 @@
    <file name="core/host/src/host/handover.rs" role="src"/>
    <file name="core/host/src/host/hold.rs" role="src"/>
    <file name="core/host/src/host/last_copy.rs" role="src"/>
+   <file name="core/host/src/host/last_rules.rs" role="src"/>
    <file name="core/host/src/host/layout.rs" role="src"/>
    <file name="core/host/src/host/lender.rs" role="src"/>
    <file name="core/host/src/host/member_changes.rs" role="src"/>
@@ -1252,6 +1257,7 @@
    <file name="core/host/src/net/caller.rs" role="src"/>
    <file name="core/host/src/net/connection.rs" role="src"/>
    <file name="core/host/src/net/dropped.rs" role="src"/>
+   <file name="core/host/src/net/frames.rs" role="src"/>
    <file name="core/host/src/net/header_timeout.rs" role="src"/>
    <file name="core/host/src/net/http2/keepalive.rs" role="src"/>
    <file name="core/host/src/net/http2/mod.rs" role="src"/>
@@ -1276,6 +1282,7 @@
    <file name="core/host/src/probe.rs" role="src"/>
    <file name="core/host/src/role.rs" role="src"/>
    <file name="core/http/Cargo.toml" role="src"/>
+   <file name="core/http/src/addresses.rs" role="src"/>
    <file name="core/http/src/client.rs" role="src"/>
    <file name="core/http/src/lib.rs" role="src"/>
    <file name="core/http/src/observe.rs" role="src"/>
@@ -1363,6 +1370,7 @@
    <file name="core/links/src/wording.rs" role="src"/>
    <file name="core/local/Cargo.toml" role="src"/>
    <file name="core/local/src/breaker.rs" role="src"/>
+   <file name="core/local/src/encoding.rs" role="src"/>
    <file name="core/local/src/environment.rs" role="src"/>
    <file name="core/local/src/error.rs" role="src"/>
    <file name="core/local/src/fence.rs" role="src"/>
@@ -1476,6 +1484,7 @@
    <file name="core/notify/src/send.rs" role="src"/>
    <file name="core/notify/src/slack.rs" role="src"/>
    <file name="core/notify/src/smtp.rs" role="src"/>
+   <file name="core/notify/src/step.rs" role="src"/>
    <file name="core/notify/src/text.rs" role="src"/>
    <file name="core/notify/src/time.rs" role="src"/>
    <file name="core/notify/src/validate.rs" role="src"/>
@@ -1562,6 +1571,7 @@
    <file name="core/proto/proto/v3election.proto" role="src"/>
    <file name="core/proto/proto/v3lock.proto" role="src"/>
    <file name="core/proto/src/error_code.rs" role="src"/>
+   <file name="core/proto/src/frames.rs" role="src"/>
    <file name="core/proto/src/lib.rs" role="src"/>
    <file name="core/proto/src/rpc.rs" role="src"/>
    <file name="core/releases/Cargo.toml" role="src"/>
@@ -1995,6 +2005,7 @@
    <file name="core/server/src/service/snapshot.rs" role="src"/>
    <file name="core/server/src/tasks/compaction_hashes.rs" role="src"/>
    <file name="core/server/src/tasks/compactor.rs" role="src"/>
+   <file name="core/server/src/tasks/compactor/share.rs" role="src"/>
    <file name="core/server/src/tasks/disk_alarm.rs" role="src"/>
    <file name="core/server/src/tasks/free_memory.rs" role="src"/>
    <file name="core/server/src/tasks/hash_kv.rs" role="src"/>
@@ -2427,6 +2438,7 @@
    <file name="php-ext/src/env/restart/mod.rs" role="src"/>
    <file name="php-ext/src/env/restart/origin.rs" role="src"/>
    <file name="php-ext/src/env/restart/progress.rs" role="src"/>
+   <file name="php-ext/src/env/restart/readiness.rs" role="src"/>
    <file name="php-ext/src/env/restart/signals.rs" role="src"/>
    <file name="php-ext/src/env/restart/sys.rs" role="src"/>
    <file name="php-ext/src/env/restart/trial.rs" role="src"/>

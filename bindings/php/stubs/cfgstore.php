@@ -1256,7 +1256,8 @@ namespace Cfgstore {
 
         /**
          * Rebuilds a rule's dead letters from the history, sends them again, and removes those that are accepted. The
-         * call stops after three seconds or at the first failed delivery; call it again for the rest.
+         * call stops after about three seconds or at the first failed delivery; call it again for the rest. A dead letter
+         * that it has begun is finished, also if the call times out.
          *
          * @param list<int> $ids    Ids of the dead letters, or empty for all.
          * @param bool      $forget If true, discards the dead letters without sending them.
