@@ -40,7 +40,7 @@ pub struct Catalogue {
     state: watch::Sender<Option<Result<Arc<Table>, String>>>,
     /// Starts the task that follows the source.
     first_request: Notify,
-    /// The open mirror, and its generation (the number of a published state) that the table shows. That number is
+    /// The open mirror, and the value of its word when the table was read. That value is
     /// `u64::MAX` before the first read.
     reader: Mutex<Option<(Reader, u64)>>,
 }
@@ -101,15 +101,16 @@ impl Catalogue {
         }
     }
 
-    /// Updates the table if the mirror has a new generation.
+    /// Updates the table if the mirror has changed.
     fn refresh_from_mirror(&self) {
         let mut reader = self.reader.lock().ignore_poison();
-        let Some((reader, shown_generation)) = reader
-            .as_mut()
-            .filter(|(reader, shown_generation)| reader.generation() != *shown_generation)
-        else {
+        let Some((reader, seen)) = reader.as_mut() else {
             return;
         };
+        let word = reader.watch();
+        if word == *seen {
+            return;
+        }
 
         let mut read = || {
             let snapshot = reader.snapshot()?;
@@ -117,10 +118,10 @@ impl Catalogue {
                 .iter_prefix(PREFIX.as_bytes())
                 .collect::<Result<Vec<_>, _>>()?;
             self.update_table(snapshot.cluster_id(), snapshot.revision(), &entries);
-            Ok::<_, ReadError>(snapshot.generation())
+            Ok::<_, ReadError>(())
         };
         match read() {
-            Ok(generation) => *shown_generation = generation,
+            Ok(()) => *seen = word,
             Err(ReadError::NotPublished { .. }) => {
                 self.record_failure("this host has no copy of the store yet".to_owned())
             }

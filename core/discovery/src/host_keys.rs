@@ -17,7 +17,7 @@ pub(crate) struct HostKeyReader {
     mirror: Arc<dyn Mirror>,
     /// `@HOST`, as in a key.
     suffix: String,
-    /// The open mirror, and the generation (the number of a published state) that was last read. That number is
+    /// The open mirror, and the value of its word at the last read. That value is
     /// `u64::MAX` before the first read.
     reader: Option<(Reader, u64)>,
 }
@@ -57,9 +57,9 @@ impl HostKeyReader {
             self.reader = Some((self.mirror.open().await.ok()?, u64::MAX));
         }
         let (reader, seen) = self.reader.as_mut()?;
+        let word = reader.watch();
         let snapshot = reader.snapshot().ok()?;
-        let previously_seen = std::mem::replace(seen, snapshot.generation());
-        if previously_seen == snapshot.generation() {
+        if std::mem::replace(seen, word) == word {
             return None;
         }
         let entries = snapshot.iter_prefix(PREFIX.as_bytes()).map_while(Result::ok);

@@ -97,7 +97,7 @@ pub struct Source {
 
 /// Describes the current snapshot, so that a caller can check cheaply whether it is still the newest.
 pub struct View {
-    /// The mirror's generation word, to be loaded atomically. It is valid until the next [`Source::advance`],
+    /// The mirror's word that announces changes, to be loaded atomically. It is valid until the next [`Source::advance`],
     /// even one that fails.
     pub word: *const u64,
     /// The value of `word` when the view was taken.
@@ -325,13 +325,13 @@ impl Source {
     }
 
     /// Moves to the newest view without making its snapshot, if that is [possible](Reader::preview). Returns the view's
-    /// number and changes. It must follow [`Source::hold`].
+    /// number, its [`View::seen`] and its changes. It must follow [`Source::hold`].
     #[inline]
-    pub fn preview(&mut self) -> Option<(u64, GenerationChanges<'_>)> {
+    pub fn preview(&mut self) -> Option<(u64, u64, GenerationChanges<'_>)> {
         self.follows_reader().then_some(())?;
-        let changed = self.reader.as_mut()?.preview()?;
+        let (seen, changed) = self.reader.as_mut()?.preview()?;
         self.view += 1;
-        Some((self.view, changed))
+        Some((self.view, seen, changed))
     }
 
     /// Like [`Source::hold`], and makes the view's snapshot available.
@@ -458,8 +458,8 @@ impl Source {
     }
 
     #[inline]
-    pub(crate) fn generation_word(&self) -> Option<u64> {
-        self.reader.as_ref().map(Reader::generation_word)
+    pub(crate) fn watched_word(&self) -> Option<u64> {
+        self.reader.as_ref().map(Reader::watched_word)
     }
 
     pub(crate) fn staleness(&self) -> Option<Duration> {

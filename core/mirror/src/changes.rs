@@ -6,11 +6,12 @@
 
 use crate::format::{Header, Record, age, record_size};
 
-/// Names a generation for [`GenerationChanges::keys_since`], without keeping its files.
+/// Names a generation, with its journal's record, for [`GenerationChanges::keys_since`], without keeping its files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GenerationId {
     mirror_id: u64,
     generation: u64,
+    revision: i64,
 }
 
 /// The file that one generation has added, as a source of its changed keys. It need not be part of a snapshot yet.
@@ -18,6 +19,8 @@ pub struct GenerationId {
 pub struct GenerationChanges<'a> {
     pub(crate) header: Header,
     pub(crate) file: &'a [u8],
+    /// The journal's record on top of that file.
+    pub(crate) record: Option<(Header, &'a [u8])>,
 }
 
 impl<'a> GenerationChanges<'a> {
@@ -27,6 +30,7 @@ impl<'a> GenerationChanges<'a> {
         GenerationId {
             mirror_id: self.header.mirror_id,
             generation: self.header.generation,
+            revision: self.revision(),
         }
     }
 
@@ -36,14 +40,17 @@ impl<'a> GenerationChanges<'a> {
         self.header.generation
     }
 
-    /// Returns the generation's store revision.
+    /// Returns the store revision, with the journal's changes.
     #[inline]
     pub fn revision(&self) -> i64 {
-        self.header.revision
+        self.record
+            .as_ref()
+            .map_or(self.header.revision, |(header, _)| header.revision)
     }
 
-    /// Iterates in key order over at least the keys that were put or deleted after the generation `since`, including
-    /// the records of releases. It makes one pass over the file's records.
+    /// Iterates over at least the keys that were put or deleted after the generation `since`, including
+    /// the records of releases. It makes one pass over the file, and one over the journal's record. A key may
+    /// appear twice.
     ///
     /// Returns `None` if the file does not tell: `since` is of another mirror, of a later generation or too old, a full
     /// copy lies between them, or a publisher of an earlier release wrote the file.
@@ -58,18 +65,41 @@ impl<'a> GenerationChanges<'a> {
             return None;
         }
 
-        let mut rest = self
-            .file
-            .get(header.records_offset as usize..header.values_offset as usize)?;
-        let records = std::iter::from_fn(move || {
-            let (record, key) = rest.split_first_chunk()?;
-            let record = Record::decode(record);
-            rest = rest.get(record_size(record.key_size) as usize..)?;
-            Some((record.changed_in, key.get(..record.key_size as usize)?))
+        let (mut in_file, mut in_record) = (&[][..], &[][..]);
+        if distance > 0 {
+            in_file = records_of(header, self.file)?;
+        } else if since.revision > self.revision() {
+            return None;
+        }
+        if let Some((header, record)) = &self.record {
+            in_record = records_of(header, record)?;
+        }
+        let in_file = keys_of(in_file, move |record| {
+            age(record.changed_in, generation) < distance
         });
-        Some(
-            records
-                .filter_map(move |(changed_in, key)| (age(changed_in, generation) < distance).then_some(key)),
-        )
+        let in_record = keys_of(in_record, move |record| {
+            distance > 0 || record.mod_revision > since.revision
+        });
+        Some(in_file.chain(in_record))
     }
+}
+
+#[inline]
+fn records_of<'a>(header: &Header, file: &'a [u8]) -> Option<&'a [u8]> {
+    file.get(header.records_offset as usize..header.values_offset as usize)
+}
+
+/// Iterates over the keys of the `records` that `has_changed` accepts.
+#[inline]
+fn keys_of(mut records: &[u8], has_changed: impl Fn(&Record) -> bool) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        loop {
+            let (record, key) = records.split_first_chunk()?;
+            let record = Record::decode(record);
+            records = records.get(record_size(record.key_size) as usize..)?;
+            if has_changed(&record) {
+                return key.get(..record.key_size as usize);
+            }
+        }
+    })
 }

@@ -6,10 +6,11 @@ use std::io::ErrorKind;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::Acquire;
 use std::time::{Duration, Instant};
 
 use crate::ReadError;
-use crate::shared::{ControlWords, RETIRED_BIT};
+use crate::shared::{ControlWords, RETIRED_BIT, Word};
 use crate::sys::{self, CONTROL_BYTES, ControlMapping};
 
 pub(crate) const CONTROL_NAME: &str = "control";
@@ -190,23 +191,30 @@ impl Control {
         assert!(generation < 1 << 63, "a generation must fit in 63 bits");
         self.words().set_generation(generation);
         before_wake();
+        self.wake_all_readers();
+    }
+
+    pub(crate) fn wake_journal_readers(&self) {
+        sys::futex_wake_all(&self.words().journal);
+    }
+
+    fn wake_all_readers(&self) {
+        self.wake_journal_readers();
         sys::futex_wake_all(&self.words().generation);
     }
 
     /// Marks the mirror as permanently retired. Only the publisher may call this.
     pub(crate) fn retire(&self) {
         self.words().retire();
-        sys::futex_wake_all(&self.words().generation);
+        self.wake_all_readers();
     }
 
-    /// Waits until the generation differs from `seen`, the mirror is retired, `timeout` passes or a signal
-    /// arrives.
-    pub(crate) fn wait(&self, seen: u64, timeout: Duration) -> bool {
-        let seen = seen << 1;
+    /// Waits until a word differs from `seen`, `timeout` passes or a signal arrives.
+    pub(crate) fn wait(&self, word: Word, seen: u64, timeout: Duration) -> bool {
+        let word = self.words().get(word);
         let deadline = Instant::now().checked_add(timeout);
         loop {
-            let word = self.words().word();
-            if word != seen {
+            if word.load(Acquire) != seen {
                 return true;
             }
             let left = match deadline {
@@ -214,8 +222,8 @@ impl Control {
                 // The timeout is too large for an `Instant`.
                 None => Duration::MAX,
             };
-            if left.is_zero() || !sys::futex_wait(&self.words().generation, word, left) {
-                return self.words().word() != seen;
+            if left.is_zero() || !sys::futex_wait(word, seen, left) {
+                return word.load(Acquire) != seen;
             }
         }
     }

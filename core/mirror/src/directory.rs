@@ -9,7 +9,7 @@ use crate::control::{CONTROL_NAME, Control, FileId, Fixed};
 use crate::recent::is_copy_name;
 use crate::sys::{self, LockedFile};
 use crate::trust::{self, Directory};
-use crate::{Location, PublishError, PublisherOptions, ReadError, acl, releases, workers};
+use crate::{Location, PublishError, PublisherOptions, ReadError, acl, journal, releases, workers};
 
 pub(crate) const LOCK_NAME: &str = "lock";
 /// Temporary name of a generation file while it is written.
@@ -385,7 +385,8 @@ fn new_control(
 /// Removes the copies of generations, whose files are never reused. A failure only wastes memory.
 pub(crate) fn remove_copies(dir: &Path) {
     for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
-        if entry.file_name().to_str().is_some_and(is_copy_name) {
+        // The journal may have the only copy of the last changes.
+        if entry.file_name().to_str().is_some_and(is_copy_name) && entry.file_name() != journal::NAME {
             let _ = std::fs::remove_file(entry.path());
         }
     }

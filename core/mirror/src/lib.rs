@@ -9,6 +9,9 @@
 //! for as long as it keeps the [`Snapshot`]. Because files are immutable,
 //! reads need neither a seqlock nor a checksum on every access.
 //!
+//! Small changes first go into the *journal*, one mapped file whose last record a reader lays over the generation. The next
+//! generation follows a few milliseconds later.
+//!
 //! The mirror is a complete copy that the agent keeps up to date, not a cache. Entries do not expire, and a
 //! miss means that the key does not exist at that revision. A mirror may be limited to the [`KeyRanges`] that
 //! its readers may read; it then says nothing about other keys.
@@ -29,6 +32,7 @@ mod file;
 mod format;
 mod hash;
 mod hold;
+mod journal;
 mod keys;
 pub mod notes;
 mod options;

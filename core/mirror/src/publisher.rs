@@ -1,5 +1,6 @@
 //! The writing side of a mirror.
 
+mod append;
 mod quick;
 mod withdraw;
 mod write;
@@ -12,6 +13,7 @@ use crate::directory::{self, Claimed, NEXT_NAME};
 use crate::encode::{Identity, Image, Item, file_size, items_of, overlay, sort};
 use crate::file::{Held, SnapshotFile};
 use crate::format::{FLAG_DELTA, FLAG_PARTIAL, FLAG_RESTORED, Header, age};
+use crate::journal::JournalWriter;
 use crate::recent::CopyWriter;
 use crate::reclaim::Reclaimer;
 use crate::releases::belongs_in_mirror;
@@ -43,6 +45,10 @@ pub struct Publisher {
     claimed: Claimed,
     reclaimer: Reclaimer,
     copies: CopyWriter,
+    journal: JournalWriter,
+    /// Whether the current generation is this publisher's own.
+    has_published: bool,
+    /// The current generation, with the journal's last record.
     current: Option<Arc<Snapshot>>,
     found_damage: Option<ReadError>,
     /// Total size of the deltas written on the current base.
@@ -81,11 +87,18 @@ impl Publisher {
         words.publisher_pid.store(std::process::id(), Ordering::Relaxed);
         words.alive_boot_ms.store(crate::boot_ms(), Ordering::Relaxed);
         words.set_closed(false);
-        let generation = claimed.control.generation();
+        let position = words.newest().position;
+        let generation = position.generation;
+        if generation != claimed.control.generation() {
+            // The last publisher was killed between its two stores.
+            claimed.control.set_generation(generation, || ());
+        }
         let (mut current, mut found_damage) = (None, None);
         if generation > 0 {
             let mirror_id = claimed.control.fixed.mirror_id;
-            match Snapshot::open_generation(&claimed.directory, mirror_id, generation, None, None, false) {
+            let files =
+                Snapshot::open_generation(&claimed.directory, mirror_id, generation, None, None, false);
+            match files.and_then(|files| append::with_last_record(files, position, &claimed)) {
                 Ok(snapshot) => current = Some(Arc::new(snapshot)),
                 Err(error) => found_damage = Some(error),
             }
@@ -95,6 +108,8 @@ impl Publisher {
             options,
             is_in_memory: directory::is_in_memory(&claimed.directory.path),
             copies: CopyWriter::default(),
+            journal: JournalWriter::default(),
+            has_published: false,
             rebase: None,
             is_rebase_paused: false,
             reserved_generation: 0,
@@ -109,6 +124,10 @@ impl Publisher {
             outdated_bytes: 0,
         };
         publisher.remove_all_but_current(None)?;
+        if position.record == 0 {
+            publisher.journal.remove(&publisher.claimed.directory.path);
+        }
+        publisher.empty_journal();
         Ok(publisher)
     }
 
@@ -122,7 +141,7 @@ impl Publisher {
         self.claimed.control.generation()
     }
 
-    /// Returns the published snapshot, or `None` if there is no readable one. Use [`Snapshot::cluster_id`]
+    /// Returns the published snapshot with the journal's changes, or `None` if there is no readable one. Use [`Snapshot::cluster_id`]
     /// and [`Snapshot::revision`] to decide between publishing changes and a full copy.
     pub fn current(&self) -> Option<&Arc<Snapshot>> {
         self.current.as_ref()
@@ -206,7 +225,8 @@ impl Publisher {
     }
 
     /// Publishes changes on top of the current generation, which must come from the same cluster. For
-    /// duplicate keys, the last change wins. An empty list only advances the revision.
+    /// duplicate keys, the last change wins. An empty list only advances the revision. The new generation also has the
+    /// changes of the journal.
     ///
     /// # Errors
     /// After `NoBase` or `RevisionBackwards`, call [`Publisher::publish_full`]. Its errors can also occur
@@ -231,7 +251,9 @@ impl Publisher {
             .into_iter()
             .filter(|change| current.is_affected_by(change));
         let generation = self.next_generation();
-        let changes = sort(covered.map(|change| Item::change(change, generation)).collect());
+        let mut changes = journal_items(&current, generation)?;
+        changes.extend(covered.map(|change| Item::change(change, generation)));
+        let changes = sort(changes);
         let items = delta_items(&current, &changes)?;
         let (old_base, size) = (current.base().header(), file_size(&items, u64::MAX)?);
         let tracked_after = |file: Option<&SnapshotFile>| {
@@ -401,6 +423,12 @@ impl Publisher {
         });
         let copy = || self.copies.put(identity.generation, snapshot.newest().bytes());
         self.claimed.control.set_generation(identity.generation, copy);
+        if std::mem::replace(&mut self.has_published, true) {
+            self.journal.clear();
+        } else {
+            // This is the journal of an earlier publisher, if there is one.
+            self.journal.remove(&self.claimed.directory.path);
+        }
         self.outdated_bytes = self
             .current
             .as_ref()
@@ -509,6 +537,9 @@ impl Publisher {
                 path: self.dir().to_path_buf(),
             });
         }
+        if self.claimed.control.words().newest().position.record == 0 && self.journal.is_lost(self.dir()) {
+            self.journal.remove(&self.claimed.directory.path);
+        }
         self.is_rebase_paused = false;
         self.unchanged_for = self.unchanged_for.saturating_add(1);
         self.reclaimer.note_opens();
@@ -528,8 +559,14 @@ impl Publisher {
 
     /// Shuts down cleanly. Readers keep the published data and can see that the publisher is closed. A new
     /// publisher can continue the mirror.
-    pub fn close(self) {
-        self.claimed.control.words().set_closed(true);
+    pub fn close(mut self) {
+        self.empty_journal();
+        let control = &self.claimed.control;
+        if control.words().newest().position.record == 0 {
+            control.words().abandon_journal();
+            control.wake_journal_readers();
+        }
+        control.words().set_closed(true);
     }
 
     /// Retires the mirror permanently, which signals readers to reopen the path. Their snapshots stay valid.
@@ -553,7 +590,7 @@ impl Publisher {
 
 /// Returns the number of live keys after applying `changes`, whose keys must be distinct.
 fn live_count_after(current: &Snapshot, changes: &[Item<'_>]) -> Result<u32, ReadError> {
-    let mut count = current.newest().header().live_count;
+    let mut count = current.header().live_count;
     for change in changes {
         match (current.contains(change.key)?, change.is_tombstone) {
             (false, false) => count = count.saturating_add(1),
@@ -563,6 +600,13 @@ fn live_count_after(current: &Snapshot, changes: &[Item<'_>]) -> Result<u32, Rea
     }
     // `Image::new` rejects counts that exceed the format's limit.
     Ok(count)
+}
+
+/// Returns the changes of the journal as those of `generation`.
+fn journal_items(current: &Snapshot, generation: u64) -> Result<Vec<Item<'_>>, ReadError> {
+    let changed_in = generation as u32;
+    let items = current.record().into_iter().flat_map(items_of);
+    items.map(|item| Ok(Item { changed_in, ..item? })).collect()
 }
 
 /// Merges the changes into the current delta. Tombstones that hide nothing stay, because they tell readers of

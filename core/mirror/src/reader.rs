@@ -8,7 +8,9 @@ use std::time::Duration;
 use crate::control::{CONTROL_NAME, Control};
 use crate::file::{Held, Parked};
 use crate::format::Header;
+use crate::journal::JournalReader;
 use crate::recent::CopyReader;
+use crate::shared::{Position, Word};
 use crate::trust::{self, Directory};
 use crate::{GenerationChanges, ReadError, Snapshot};
 
@@ -25,14 +27,21 @@ pub struct Reader {
     directory: Directory,
     control: Arc<Control>,
     copies: CopyReader,
+    journal: JournalReader,
+    /// The word that [`Reader::watch`] has chosen.
+    watched: Word,
     held: Option<Arc<Snapshot>>,
-    /// The base and the delta of the last snapshot, while the reader is parked.
-    parked: Option<(Parked, Option<Parked>)>,
+    /// The state for which the last snapshot was made.
+    held_at: Position,
+    /// The base, the delta and the journal's record of the last snapshot, while the reader is parked.
+    parked: Option<(Parked, Option<Parked>, Option<Parked>)>,
     parks: bool,
-    /// The generation that [`Reader::preview`] has copied, and that has yet to replace `held`.
-    previewed: Option<u64>,
+    /// The state that [`Reader::preview`] has copied, and that has yet to replace `held`.
+    previewed: Option<Position>,
     /// Its file, and a spare buffer, so that a failed preview leaves that intact.
     previews: [Vec<u8>; 2],
+    /// The same for its record.
+    previewed_records: [Vec<u8>; 2],
 }
 
 impl Reader {
@@ -51,11 +60,15 @@ impl Reader {
             directory,
             control: Arc::new(control),
             copies: CopyReader::default(),
+            journal: JournalReader::default(),
+            watched: Word::Generation,
             held: None,
+            held_at: Position::default(),
             parked: None,
             parks: false,
             previewed: None,
             previews: Default::default(),
+            previewed_records: Default::default(),
         })
     }
 
@@ -70,34 +83,49 @@ impl Reader {
         self.control.generation()
     }
 
-    /// Loads the word at [`Reader::generation_ptr`] with acquire ordering.
-    #[inline]
-    pub fn generation_word(&self) -> u64 {
-        self.control.words().word()
-    }
-
-    /// Returns the address of the generation word, which must be read with atomic acquire loads. It is valid
-    /// until this `Reader` is dropped, also in forked children.
+    /// Chooses the word that the publisher will change next, and returns its value. Call this before
+    /// [`Reader::snapshot`]. That snapshot is the newest for as long as [`Reader::watched_word`] has this value.
     ///
-    /// The word is `generation * 2`, plus 1 once the mirror is retired. A fast path only needs to compare it
-    /// with the last value seen, and call [`Reader::is_retired`] and [`Reader::snapshot`] when it differs.
-    pub fn generation_ptr(&self) -> *const u64 {
-        self.control.words().generation.as_ptr()
+    /// The value is below 2 until there is a generation, and odd once the mirror is retired. Call this about once a second
+    /// even if it stays the same: after a crash, a publisher of release 0.6.0 may take over, which changes another word.
+    #[inline]
+    pub fn watch(&mut self) -> u64 {
+        let newest = self.control.words().newest();
+        self.watched = newest.word;
+        newest.seen
     }
 
-    /// Returns the current generation. If it has not changed, this costs one load and returns the same `Arc`.
-    /// Otherwise the new file is opened and validated, and an already mapped base is reused. Callers may hold
-    /// several generations at once.
+    /// Loads the word that [`Reader::watch`] has chosen, with acquire ordering.
+    #[inline]
+    pub fn watched_word(&self) -> u64 {
+        self.control.words().get(self.watched).load(Ordering::Acquire)
+    }
+
+    /// Returns the address of that word, which must be read with atomic acquire loads. It is valid until this `Reader`
+    /// is dropped, also in forked children.
+    pub fn watched_ptr(&self) -> *const u64 {
+        self.control.words().get(self.watched).as_ptr()
+    }
+
+    /// Returns the current generation with the journal's changes. If nothing has changed, this returns the same `Arc`.
+    /// Otherwise the new file or record is validated, and already mapped files are reused. Callers may hold
+    /// several snapshots at once.
     ///
     /// # Errors
-    /// Any [`ReadError`]. The generation held before stays available through [`Reader::held`].
+    /// Any [`ReadError`]. The generation held before stays available through [`Reader::held`]. An unreadable journal is no
+    /// error, because the next generation has its changes.
     #[inline]
     pub fn snapshot(&mut self) -> Result<Arc<Snapshot>, ReadError> {
-        let generation = self.generation();
+        let position = self.position();
         match &self.held {
-            Some(held) if held.generation() == generation => Ok(held.clone()),
-            _ => self.follow(generation),
+            Some(held) if self.held_at == position => Ok(held.clone()),
+            _ => self.follow(position),
         }
+    }
+
+    #[inline]
+    fn position(&self) -> Position {
+        self.control.words().newest().position
     }
 
     /// Returns the result of the last successful [`Reader::snapshot`], unless the reader is parked.
@@ -117,7 +145,8 @@ impl Reader {
         let gains =
             |held: &mut Arc<Snapshot>| held.delta.iter().chain([&held.base]).any(Held::gains_by_parking);
         if let Some(held) = self.held.take_if(gains) {
-            self.parked = Some((held.base.park(), held.delta.as_ref().map(Held::park)));
+            let [delta, record] = [&held.delta, &held.record].map(|file| file.as_ref().map(Held::park));
+            self.parked = Some((held.base.park(), delta, record));
         }
         self.parked.is_some()
     }
@@ -125,7 +154,7 @@ impl Reader {
     /// Returns the snapshot that was parked, at the cost of one system call for each large file. Returns `None` if the
     /// publisher has freed it, which means that there is a newer one.
     pub fn resume(&mut self) -> Option<&Arc<Snapshot>> {
-        if let Some((base, delta)) = &self.parked {
+        if let Some((base, delta, record)) = &self.parked {
             let delta = match delta {
                 Some(delta) => Some(delta.resume()?),
                 None => None,
@@ -133,6 +162,7 @@ impl Reader {
             self.held = Some(Arc::new(Snapshot {
                 base: base.resume()?,
                 delta,
+                record: record.as_ref().and_then(Parked::hold),
                 control: Some(self.control.clone()),
             }));
             self.parked = None;
@@ -142,48 +172,87 @@ impl Reader {
 
     /// Returns whether the reader is parked at a generation that has been [withdrawn](Snapshot::is_withdrawn).
     pub fn is_parked_and_withdrawn(&self) -> bool {
-        (self.parked.as_ref()).is_some_and(|(base, delta)| {
+        (self.parked.as_ref()).is_some_and(|(base, delta, _)| {
             (self.control.words()).is_withdrawn(delta.as_ref().unwrap_or(base).header().generation)
         })
     }
 
-    /// Secures the current generation, and returns its changes. This is several times cheaper than a snapshot, which a
-    /// caller that has cached its keys may never need. [`Reader::open_previewed`] makes that later.
+    /// Secures the current state, and returns the value of the [watched](Reader::watch) word and the changes. This is several
+    /// times cheaper than a snapshot, which a caller that has cached its keys may never need. [`Reader::open_previewed`]
+    /// makes that later.
     ///
-    /// Returns `None` unless the generation is small and continues the held one.
+    /// Returns `None` unless the state continues the held one, and a new generation is small.
     #[inline]
-    pub fn preview(&mut self) -> Option<GenerationChanges<'_>> {
-        let (held, generation) = (self.held.as_ref()?, self.generation());
-        let [kept, spare] = &mut self.previews;
-        self.copies.read(generation, spare).then_some(())?;
-        let header = Header::unchecked(spare.first_chunk()?);
-        let distance = generation.checked_sub(self.previewed.unwrap_or(held.generation()))?;
-        let continues = (header.mirror_id, header.generation) == (held.mirror_id(), generation)
-            && (1..=header.tracked_generations.into()).contains(&distance)
-            && (!header.is_delta() || header.base_generation == held.base_generation());
-        if !continues || self.control.is_retired() {
+    pub fn preview(&mut self) -> Option<(u64, GenerationChanges<'_>)> {
+        let (held, words) = (self.held.as_ref()?, self.control.words());
+        let (newest, before) = (words.newest(), self.previewed.unwrap_or(self.held_at));
+        let Position { generation, record } = newest.position;
+        let is_later = (generation, record) > (before.generation, before.record);
+        if !is_later || newest.word != self.watched || self.control.is_retired() {
             return None;
         }
-        std::mem::swap(kept, spare);
-        self.previewed = Some(generation);
-        Some(GenerationChanges { header, file: kept })
+
+        let [kept_record, spare_record] = &mut self.previewed_records;
+        let mut record_header = None;
+        if record != 0 {
+            self.journal
+                .read(words, newest.position, spare_record)
+                .then_some(())?;
+            record_header = Some(Header::unchecked(spare_record.first_chunk()?));
+        }
+        let [kept, spare] = &mut self.previews;
+        if generation != before.generation {
+            self.copies.read(generation, spare).then_some(())?;
+            let header = Header::unchecked(spare.first_chunk()?);
+            let continues = (header.mirror_id, header.generation) == (held.mirror_id(), generation)
+                && generation - before.generation <= header.tracked_generations.into()
+                && (!header.is_delta() || header.base_generation == held.base_generation());
+            continues.then_some(())?;
+            std::mem::swap(kept, spare);
+        }
+        std::mem::swap(kept_record, spare_record);
+        self.previewed = Some(newest.position);
+
+        let (header, file) = if generation == held.generation() {
+            (*held.newest().header(), held.newest().bytes())
+        } else {
+            (Header::unchecked(kept.first_chunk()?), &kept[..])
+        };
+        let record = record_header.map(|header| (header, &kept_record[..]));
+        Some((newest.seen, GenerationChanges { header, file, record }))
     }
 
-    /// Returns the snapshot of the last [`Reader::preview`], even if that generation is outdated by now, or `None` if
+    /// Returns the snapshot of the last [`Reader::preview`], even if that is outdated by now, or `None` if
     /// the reader has already made that or a later one.
     #[inline]
     pub fn open_previewed(&mut self) -> Option<Result<Arc<Snapshot>, ReadError>> {
-        let generation = self.previewed?;
-        Some(self.open_generation(generation, Some(self.previews[0].clone())))
+        let position = self.previewed?;
+        Some(self.open_copies(position))
     }
 
-    fn open_generation(
-        &mut self,
-        generation: u64,
-        copy: Option<Vec<u8>>,
-    ) -> Result<Arc<Snapshot>, ReadError> {
+    fn open_copies(&mut self, position: Position) -> Result<Arc<Snapshot>, ReadError> {
+        let mut snapshot = match self.held_of(position.generation) {
+            Some(held) => held,
+            None => self.open_generation(position.generation, Some(self.previews[0].clone()))?,
+        };
+        if position.record != 0 {
+            let record = self.previewed_records[0].clone();
+            snapshot = Arc::new(snapshot.with_record(record, &self.directory.path)?);
+        }
+        Ok(self.hold(snapshot, position))
+    }
+
+    /// Returns the held snapshot if it has the files of `generation`.
+    fn held_of(&self, generation: u64) -> Option<Arc<Snapshot>> {
+        self.held
+            .as_ref()
+            .filter(|held| held.generation() == generation)
+            .cloned()
+    }
+
+    fn open_generation(&self, generation: u64, copy: Option<Vec<u8>>) -> Result<Arc<Snapshot>, ReadError> {
         let mirror_id = self.control.fixed.mirror_id;
-        let parked_base = self.parked.as_ref().map(|(base, _)| base.clone());
+        let parked_base = self.parked.as_ref().map(|(base, ..)| base.clone());
         let base = parked_base.or_else(|| self.held.as_ref().map(|held| held.base.park()));
         let mut snapshot = Snapshot::open_generation(
             &self.directory,
@@ -194,31 +263,53 @@ impl Reader {
             self.parks,
         )?;
         snapshot.control = Some(self.control.clone());
-        (self.parked, self.previewed) = (None, None);
-        Ok(self.held.insert(Arc::new(snapshot)).clone())
+        Ok(Arc::new(snapshot))
+    }
+
+    fn hold(&mut self, snapshot: Arc<Snapshot>, position: Position) -> Arc<Snapshot> {
+        (self.parked, self.previewed, self.held_at) = (None, None, position);
+        self.held.insert(snapshot).clone()
+    }
+
+    /// Returns `None` if a later generation has replaced the record at `position`.
+    fn open_position(&mut self, position: Position) -> Result<Option<Arc<Snapshot>>, ReadError> {
+        let generation = position.generation;
+        // The record comes first, because it lasts only until the next generation, and opening files may take longer.
+        let mut record = None;
+        if position.record != 0 {
+            record = self.journal.find(self.control.words(), position, &self.directory);
+            if record.is_none() && self.position().generation != generation {
+                return Ok(None);
+            }
+        }
+        let known = if let Some(held) = self.held_of(generation) {
+            held
+        } else {
+            let copy = self.copies.find(generation, &self.directory);
+            self.open_generation(generation, copy)?
+        };
+        // If the journal is unreadable, the reader waits for the next generation with what it has.
+        let with_record = record.and_then(|it| known.with_record(it, &self.directory.path).ok());
+        Ok(Some(with_record.map_or(known, Arc::new)))
     }
 
     #[cold]
-    fn follow(&mut self, mut generation: u64) -> Result<Arc<Snapshot>, ReadError> {
+    fn follow(&mut self, mut position: Position) -> Result<Arc<Snapshot>, ReadError> {
         for _ in 0..MAX_ATTEMPTS {
-            if generation == 0 {
+            if position.generation == 0 {
                 return Err(ReadError::NotPublished {
                     path: self.directory.path.clone(),
                 });
             }
-            let copy = self.copies.find(generation, &self.directory);
-            match self.open_generation(generation, copy) {
-                Err(error @ ReadError::Missing { .. }) => {
-                    // The publisher removes files only after storing a later generation. If the generation is
-                    // unchanged, another process removed the file.
-                    let now = self.generation();
-                    if now == generation {
-                        return Err(error);
-                    }
-                    generation = now;
-                }
-                result => return result,
+            match self.open_position(position) {
+                Ok(Some(snapshot)) => return Ok(self.hold(snapshot, position)),
+                Ok(None) => {}
+                // The publisher removes files only after storing a later generation. If the generation is
+                // unchanged, another process removed the file.
+                Err(ReadError::Missing { .. }) if self.position().generation != position.generation => {}
+                Err(error) => return Err(error),
             }
+            position = self.position();
         }
         Err(ReadError::Busy {
             path: self.directory.path.clone(),
@@ -230,7 +321,13 @@ impl Reader {
     /// Returns false on timeout, or after a signal handler ran on this thread so that the caller can react to
     /// the signal.
     pub fn wait(&self, seen_generation: u64, timeout: Duration) -> bool {
-        self.control.wait(seen_generation, timeout)
+        self.control.wait(Word::Generation, seen_generation << 1, timeout)
+    }
+
+    /// Like [`Reader::wait`], until the [watched](Reader::watch) word differs from `seen`. So a record of the journal ends
+    /// the wait too.
+    pub fn wait_for_change(&self, seen: u64, timeout: Duration) -> bool {
+        self.control.wait(self.watched, seen, timeout)
     }
 
     /// Returns the [`boot_ms`](crate::boot_ms) time at which the publisher last confirmed that the data is up
@@ -307,6 +404,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut publisher = Publisher::open(PublisherOptions::directory(dir.path().join("m"))).unwrap();
         let mut reader = Reader::open(publisher.dir()).unwrap();
+        let first = Position {
+            generation: 1,
+            record: 0,
+        };
         for revision in 2..7 {
             publisher
                 .publish_full(
@@ -319,12 +420,12 @@ mod tests {
                 )
                 .unwrap();
         }
-        assert_eq!(reader.follow(1).unwrap().generation(), 5);
+        assert_eq!(reader.follow(first).unwrap().generation(), 5);
         // Remove the copy as well.
         crate::directory::remove_copies(publisher.dir());
         reader.copies = CopyReader::default();
         // A missing current file is an error, and is not retried.
         std::fs::remove_file(publisher.dir().join("5.snap")).unwrap();
-        assert!(matches!(reader.follow(1), Err(ReadError::Missing { .. })));
+        assert!(matches!(reader.follow(first), Err(ReadError::Missing { .. })));
     }
 }

@@ -44,9 +44,7 @@ impl CopyWriter {
     /// Creates the file if it is missing, and a generation of `size` bytes suggests that it will be used.
     pub(crate) fn prepare(&mut self, size: u64, directory: &Path, options: &PublisherOptions) {
         if self.0.is_none() && size <= COPY_MAX_BYTES as u64 {
-            self.0 = create(directory, options);
-            // After a failure, the next publish tries again.
-            let _ = std::fs::remove_file(directory.join(NEW_NAME));
+            self.0 = create(directory, NAME, options);
         }
     }
 
@@ -58,11 +56,26 @@ impl CopyWriter {
     }
 }
 
-fn create(directory: &Path, options: &PublisherOptions) -> Option<SharedWords<WORDS>> {
+/// Creates and maps a file of `N` zero words, unless space is short. After a failure, the caller may try again.
+pub(crate) fn create<const N: usize>(
+    directory: &Path,
+    name: &str,
+    options: &PublisherOptions,
+) -> Option<SharedWords<N>> {
     let temporary = directory.join(NEW_NAME);
+    let words = create_through(&temporary, &directory.join(name), options);
+    let _ = std::fs::remove_file(temporary);
+    words
+}
+
+fn create_through<const N: usize>(
+    temporary: &Path,
+    path: &Path,
+    options: &PublisherOptions,
+) -> Option<SharedWords<N>> {
     let mut new = OpenOptions::new();
     let new = new.read(true).write(true).create_new(true).mode(0o600);
-    let mut file = new.open(&temporary).ok()?;
+    let mut file = new.open(temporary).ok()?;
     if sys::free_bytes(&file)
         .ok()?
         .is_some_and(|free| free < MIN_FREE_BYTES)
@@ -70,9 +83,9 @@ fn create(directory: &Path, options: &PublisherOptions) -> Option<SharedWords<WO
         return None;
     }
     // Allocated pages cannot cause SIGBUS when a tmpfs is full.
-    file.write_all(&vec![0; WORDS * 8]).ok()?;
-    set_permissions(&file, &temporary, options.file_mode, options.gid).ok()?;
-    std::fs::rename(&temporary, directory.join(NAME)).ok()?;
+    file.write_all(&vec![0; N * 8]).ok()?;
+    set_permissions(&file, temporary, options.file_mode, options.gid).ok()?;
+    std::fs::rename(temporary, path).ok()?;
     SharedWords::new(&file, 0, true).ok()
 }
 
@@ -91,15 +104,16 @@ impl CopyReader {
     pub(crate) fn find(&mut self, generation: u64, directory: &Directory) -> Option<Vec<u8>> {
         let mut file = Vec::new();
         if !self.read(generation, &mut file) {
-            self.0 = open(directory);
+            self.0 = open(directory, NAME);
             self.read(generation, &mut file).then_some(())?;
         }
         Some(file).filter(|file| !file.is_empty())
     }
 }
 
-fn open(directory: &Directory) -> Option<Arc<SharedWords<WORDS>>> {
-    let (file, metadata) = trust::open_file(&directory.path.join(NAME), Some(directory.owner)).ok()?;
-    (metadata.len() == WORDS as u64 * 8).then_some(())?;
+/// Maps a file of [`create`], if it is trusted and has the right size.
+pub(crate) fn open<const N: usize>(directory: &Directory, name: &str) -> Option<Arc<SharedWords<N>>> {
+    let (file, metadata) = trust::open_file(&directory.path.join(name), Some(directory.owner)).ok()?;
+    (metadata.len() == N as u64 * 8).then_some(())?;
     SharedWords::new(&file, 0, false).ok().map(Arc::new)
 }

@@ -60,7 +60,7 @@ impl AppendableCopy {
         // covers.
         let newest = Header {
             live_count: u32::try_from(snapshot.len()).ok()? + snapshot.base().hidden_entries(),
-            ..*snapshot.newest().header()
+            ..snapshot.header()
         };
         // All deltas together may be at most as large as the base.
         let delta = encode_delta(
@@ -90,6 +90,7 @@ impl AppendableCopy {
     /// Returns whether the base alone is a copy of this generation.
     pub fn is_base(&self, snapshot: &Snapshot) -> bool {
         (self.base.mirror_id, self.base.generation) == (snapshot.mirror_id(), snapshot.generation())
+            && self.base.revision == snapshot.revision()
     }
 
     /// Removes the copy, if there is one.

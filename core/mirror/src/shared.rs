@@ -18,6 +18,44 @@ pub(crate) const RETIRED_BIT: u64 = 1;
 /// Set after a clean shutdown of the publisher, until the next one opens the mirror.
 const FLAG_CLOSED: u32 = 1;
 
+/// The journal's word has the generation above this many bits. Below it are the place of the last record, and
+/// [`RETIRED_BIT`].
+const RECORD_BITS: u32 = 16;
+pub(crate) const MAX_JOURNAL_GENERATION: u64 = u64::MAX >> RECORD_BITS;
+pub(crate) const MAX_JOURNAL_WORDS: usize = 1 << (RECORD_BITS - 1);
+
+/// A published state: a generation, and perhaps a record of the journal on top of it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Position {
+    pub generation: u64,
+    /// The index of the record's first word in the journal, or 0 without a record.
+    pub record: usize,
+}
+
+impl Position {
+    fn to_word(self) -> u64 {
+        self.generation << RECORD_BITS | (self.record as u64) << 1
+    }
+}
+
+/// A word of the control page that announces changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Word {
+    /// Every publisher changes it with each generation.
+    Generation,
+    /// It changes with each generation and each record, but a publisher of release 0.6.0 leaves it alone.
+    Journal,
+}
+
+/// The newest state, and the word that will change with the next one.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Newest {
+    pub position: Position,
+    pub word: Word,
+    /// The value of that word.
+    pub seen: u64,
+}
+
 /// The start of the control page. Only the publisher writes it.
 #[derive(Default)]
 #[repr(C)]
@@ -25,7 +63,10 @@ pub(crate) struct ControlWords {
     _fixed: [u64; 8],
     /// The current generation shifted left by one, and [`RETIRED_BIT`].
     pub generation: AtomicU64,
-    _pad: [u64; 7],
+    _of_earlier_releases: u64,
+    /// The newest [`Position`], and [`RETIRED_BIT`]. It counts only if its generation is not behind the other word's.
+    pub journal: AtomicU64,
+    _pad: [u64; 5],
     /// When the current generation was last known to be up to date.
     pub heartbeat_boot_ms: AtomicU64,
     pub publisher_pid: AtomicU32,
@@ -40,7 +81,72 @@ pub(crate) struct ControlWords {
 impl ControlWords {
     /// Makes a generation current. The publisher must already have written its files.
     pub fn set_generation(&self, generation: u64) {
+        // In the other order, a reader could take the journal's word for abandoned, and miss the next records.
+        let position = Position {
+            generation,
+            record: 0,
+        };
+        self.journal.store(position.to_word(), Release);
         self.generation.store(generation << 1, Release);
+    }
+
+    /// Sends readers back to the generation word, which any later publisher changes. The journal must be empty.
+    pub fn abandon_journal(&self) {
+        self.journal.store(0, Release);
+    }
+
+    #[inline]
+    pub fn get(&self, word: Word) -> &AtomicU64 {
+        match word {
+            Word::Generation => &self.generation,
+            Word::Journal => &self.journal,
+        }
+    }
+
+    /// Returns the newest state. A reader that sees it also sees its files and its record.
+    #[inline]
+    pub fn newest(&self) -> Newest {
+        let mut files = self.word();
+        loop {
+            let seen = self.journal.load(Acquire);
+            let generation = seen >> RECORD_BITS;
+            if generation >= (files >> 1).max(1) {
+                let record = (seen >> 1) as usize % MAX_JOURNAL_WORDS;
+                return Newest {
+                    position: Position { generation, record },
+                    word: Word::Journal,
+                    seen,
+                };
+            }
+            // The journal may have been abandoned just now, after a last generation with its changes.
+            if std::mem::replace(&mut files, self.word()) == files {
+                return Newest {
+                    position: Position {
+                        generation: files >> 1,
+                        record: 0,
+                    },
+                    word: Word::Generation,
+                    seen: files,
+                };
+            }
+        }
+    }
+
+    /// Writes a record into unused words of the journal, and makes it current.
+    pub fn append_record(&self, journal: &[AtomicU64], position: Position, record: &[u8]) {
+        write_copy(&journal[position.record..], position.to_word(), record);
+        self.journal.store(position.to_word(), Release);
+    }
+
+    /// Copies the record at `position`. Returns false if the journal lacks it, or was emptied meanwhile.
+    #[inline]
+    pub fn read_record(&self, journal: &[AtomicU64], position: Position, record: &mut Vec<u8>) -> bool {
+        let words = journal.get(position.record..).unwrap_or_default();
+        // A later record may have any bytes in this place, so only the control page can vouch for the copy. `read_copy`
+        // ends with the fence that orders this load.
+        words.len() >= COPY_HEAD_WORDS
+            && read_copy(words, position.to_word(), record)
+            && self.journal.load(Relaxed) >> RECORD_BITS == position.generation
     }
 
     /// Loads the generation word, including the retired bit. A reader that sees a generation also sees its files.
@@ -52,6 +158,9 @@ impl ControlWords {
     /// Tells readers that this mirror has been removed or replaced, so that they open it again.
     pub fn retire(&self) {
         self.generation.fetch_or(RETIRED_BIT, Release);
+        if self.newest().word == Word::Journal {
+            self.journal.fetch_or(RETIRED_BIT, Release);
+        }
     }
 
     /// Marks all generations before `generation` as withdrawn, so that readers stop using them.
@@ -148,6 +257,15 @@ pub(crate) fn read_copy(words: &[AtomicU64], generation: u64, file: &mut Vec<u8>
 
     fence(Acquire);
     words[0].load(Relaxed) == generation && sum == expected_sum
+}
+
+/// Erases the used words of the journal, after a later generation has become current. A reader that loads one of the
+/// zeros, or a word of a later record, also sees that generation.
+pub(crate) fn erase_records(words: &[AtomicU64]) {
+    fence(Release);
+    for word in words {
+        word.store(0, Relaxed);
+    }
 }
 
 /// Takes a hold (a read lock) on a mapped file, and returns whether the file may be read. It may not if the publisher

@@ -11,7 +11,7 @@ use cfgstore_os::StagedFile;
 use crate::control::Control;
 use crate::encode::{Identity, Image, Item, items_of, overlay};
 use crate::file::{Held, Parked, SnapshotFile};
-use crate::format::{FLAG_PARTIAL, FLAG_RESTORED, Record};
+use crate::format::{FLAG_PARTIAL, FLAG_RESTORED, Header, Record};
 use crate::hash::{KeyPrefix, hash};
 use crate::hold::{self, second_name_number};
 use crate::releases;
@@ -44,6 +44,8 @@ pub struct Entry<'a> {
 pub struct Snapshot {
     pub(crate) base: Held,
     pub(crate) delta: Option<Held>,
+    /// A record of the [journal](crate::journal), with the changes since these files.
+    pub(crate) record: Option<Held>,
     /// The control page of the mirror, if a reader opened this snapshot.
     pub(crate) control: Option<Arc<Control>>,
 }
@@ -133,6 +135,7 @@ impl Snapshot {
         Snapshot {
             base,
             delta: None,
+            record: None,
             control: None,
         }
     }
@@ -148,10 +151,12 @@ impl Snapshot {
         Ok(Snapshot {
             base,
             delta: Some(delta),
+            record: None,
             control: None,
         })
     }
 
+    /// Returns the generation's own file.
     #[inline]
     pub(crate) fn newest(&self) -> &SnapshotFile {
         self.delta.as_ref().unwrap_or(&self.base)
@@ -165,6 +170,32 @@ impl Snapshot {
         self.delta.as_deref()
     }
 
+    pub(crate) fn record(&self) -> Option<&SnapshotFile> {
+        self.record.as_deref()
+    }
+
+    /// Returns the record, the delta and the base. Each hides the keys of those after it.
+    #[inline(always)]
+    fn layers(&self) -> [Option<&SnapshotFile>; 3] {
+        [self.record(), self.delta(), Some(self.base())]
+    }
+
+    #[inline]
+    fn top(&self) -> &SnapshotFile {
+        self.record().unwrap_or_else(|| self.newest())
+    }
+
+    /// Returns the header of the generation, with the fields that the journal's record changes.
+    pub(crate) fn header(&self) -> Header {
+        let top = self.top().header();
+        Header {
+            revision: top.revision,
+            live_count: top.live_count,
+            published_unix_ms: top.published_unix_ms,
+            ..*self.newest().header()
+        }
+    }
+
     /// Returns the mirror's id, chosen at random when its control page is created. Generations are comparable
     /// only within one mirror.
     #[inline]
@@ -172,7 +203,8 @@ impl Snapshot {
         self.newest().header().mirror_id
     }
 
-    /// Returns the generation number, starting at 1.
+    /// Returns the generation number, starting at 1. The journal's changes leave it alone, so use
+    /// [`GenerationChanges::generation_id`] to tell snapshots apart.
     #[inline]
     pub fn generation(&self) -> u64 {
         self.newest().header().generation
@@ -185,8 +217,13 @@ impl Snapshot {
         self.newest().header().base_generation
     }
 
-    /// Returns the store revision of this generation.
+    /// Returns the store revision of this snapshot.
     pub fn revision(&self) -> i64 {
+        self.top().header().revision
+    }
+
+    /// Returns the revision of the generation, without the journal's changes.
+    pub fn files_revision(&self) -> i64 {
         self.newest().header().revision
     }
 
@@ -197,7 +234,7 @@ impl Snapshot {
 
     /// Returns the time of publication, in milliseconds since the Unix epoch.
     pub fn published_unix_ms(&self) -> u64 {
-        self.newest().header().published_unix_ms
+        self.top().header().published_unix_ms
     }
 
     /// Returns whether the content comes from the last copy on disk and no member has confirmed it yet.
@@ -258,7 +295,7 @@ impl Snapshot {
     pub fn len(&self) -> usize {
         let records = releases::PREFIXES.map(|prefix| self.iter_prefix(prefix).count());
         let hidden = self.base.hidden_entries() as usize + records.iter().sum::<usize>();
-        (self.newest().header().live_count as usize).saturating_sub(hidden)
+        (self.top().header().live_count as usize).saturating_sub(hidden)
     }
 
     /// Returns whether there are no keys.
@@ -274,16 +311,13 @@ impl Snapshot {
 
     /// Returns the file, record and stored key of the live entry that has this hash and that `is_key` accepts.
     #[inline(always)]
-    #[allow(clippy::type_complexity, reason = "callers destructure the tuple immediately")]
-    fn find(
-        &self,
-        hash: u64,
-        is_key: impl Fn(&[u8]) -> bool + Copy,
-    ) -> Result<Option<(&SnapshotFile, Record, &[u8])>, ReadError> {
-        if let Some(delta) = &self.delta
-            && let Some((record, key)) = delta.find_by(hash, is_key)?
-        {
-            return Ok((!record.is_tombstone()).then_some((delta, record, key)));
+    fn find(&self, hash: u64, is_key: impl Fn(&[u8]) -> bool + Copy) -> Result<Option<Found<'_>>, ReadError> {
+        for changes in [self.record(), self.delta()] {
+            if let Some(changes) = changes
+                && let Some((record, key)) = changes.find_by(hash, is_key)?
+            {
+                return Ok((!record.is_tombstone()).then_some((changes, record, key)));
+            }
         }
         Ok(self
             .base
@@ -355,8 +389,13 @@ impl Snapshot {
         // The first candidate is nearly always the key. Comparing it once, outside the loops that probe, keeps
         // their state in registers.
         let hash = prefix.hash_with(rest);
-        let in_delta = (self.delta.as_deref()).and_then(|delta| Some((delta, delta.first_candidate(hash)?)));
-        let (file, position) = match in_delta {
+        let changed = match self.record().and_then(|record| candidate_in_record(record, hash)) {
+            None => self
+                .delta()
+                .and_then(|delta| Some((delta, delta.first_candidate(hash)?))),
+            in_record => in_record,
+        };
+        let (file, position) = match changed {
             Some(candidate) => candidate,
             None => match self.base.first_candidate(hash) {
                 Some(position) => (&*self.base, position),
@@ -380,29 +419,13 @@ impl Snapshot {
             prefix,
             skips_releases: (releases::PREFIXES.iter())
                 .any(|own| own.len() > prefix.len() && own.starts_with(prefix)),
-            base: Cursor::new(&self.base, prefix),
-            delta: self.delta().map(|delta| Cursor::new(delta, prefix)),
+            cursors: Cursors::new(self, prefix),
         }
     }
 
     /// Returns the first key that is not less than `from`, without reading any value.
     pub fn first_key_from(&self, from: &[u8]) -> Result<Option<&[u8]>, ReadError> {
-        let mut base = Cursor::new(&self.base, from);
-        let mut delta = self.delta().map(|delta| Cursor::new(delta, from));
-        loop {
-            let kept = base.peek(b"")?.map(|(_, key)| key);
-            let Some(delta) = &mut delta else { return Ok(kept) };
-            match delta.peek(b"")? {
-                Some((record, key)) if kept.is_none_or(|kept| key <= kept) => {
-                    if !record.is_tombstone() {
-                        return Ok(Some(key));
-                    }
-                    base.next += u32::from(kept == Some(key));
-                    delta.next += 1;
-                }
-                _ => return Ok(kept),
-            }
-        }
+        Ok(Cursors::new(self, from).next(b"")?.map(|(_, _, key)| key))
     }
 
     /// Returns a number that changes with every write of a key from `start` to before `end`. It reads no value.
@@ -417,10 +440,17 @@ impl Snapshot {
         for number in self.base.lower_bound(start)?..self.base.lower_bound(end)? {
             sum += term(self.base.record(number)?.0);
         }
-        if let Some(delta) = self.delta() {
-            for number in delta.lower_bound(start)?..delta.lower_bound(end)? {
-                let (record, key) = delta.record(number)?;
-                if let Some((replaced, _)) = self.base.find_by(hash(key), |stored| stored == key)? {
+        let layers = self.layers();
+        for (index, changes) in layers[..2].iter().enumerate() {
+            let Some(changes) = changes else { continue };
+            for number in changes.lower_bound(start)?..changes.lower_bound(end)? {
+                let (record, key) = changes.record(number)?;
+                let mut below = layers[index + 1..].iter().flatten();
+                let replaced =
+                    below.find_map(|file| file.find_by(hash(key), |stored| stored == key).transpose());
+                if let Some((replaced, _)) = replaced.transpose()?
+                    && !replaced.is_tombstone()
+                {
                     sum -= term(replaced);
                 }
                 if !record.is_tombstone() {
@@ -442,13 +472,15 @@ impl Snapshot {
         GenerationChanges {
             header: *self.newest().header(),
             file: self.newest().bytes(),
+            record: self.record().map(|record| (*record.header(), record.bytes())),
         }
     }
 
     /// Returns all live items in key order, without verifying their values.
     pub(crate) fn items(&self) -> Result<Vec<Item<'_>>, ReadError> {
         let mut items = Vec::with_capacity(self.newest().header().live_count as usize);
-        for item in overlay(items_of(&self.base), self.delta().into_iter().flat_map(items_of)) {
+        let [record, delta] = [self.record(), self.delta()].map(|file| file.into_iter().flat_map(items_of));
+        for item in overlay(items_of(&self.base), overlay(delta, record)) {
             items.extend(Some(item?).filter(|item| !item.is_tombstone));
         }
         Ok(items)
@@ -474,7 +506,7 @@ impl Snapshot {
         }
         let mut items = self.items()?;
         items.retain(|item| !releases::is_release_record(item.key));
-        let newest = self.newest().header();
+        let newest = &self.header();
         let identity = Identity {
             flags: (newest.flags & FLAG_RESTORED) | (self.base.header().flags & FLAG_PARTIAL),
             live_count: u32::try_from(items.len()).unwrap_or(u32::MAX),
@@ -491,6 +523,13 @@ impl Snapshot {
             .commit()
             .map_err(|error| PublishError::io(path, "replace", error))
     }
+}
+
+/// A snapshot rarely has a record, so this stays out of the code of each lookup.
+#[cold]
+#[inline(never)]
+fn candidate_in_record(record: &SnapshotFile, hash: u64) -> Option<(&SnapshotFile, u64)> {
+    Some((record, record.first_candidate(hash)?))
 }
 
 #[inline]
@@ -544,11 +583,48 @@ impl<'a> Cursor<'a> {
             }
         }
     }
+}
 
-    /// Consumes the entry that `peek` returned.
-    fn take(&mut self, (record, key): (Record, &'a [u8])) -> Result<Entry<'a>, ReadError> {
-        self.next += 1;
-        entry_of(self.file, &record, key)
+/// A live entry whose value has not been read: its file, its record and its key.
+type Found<'a> = (&'a SnapshotFile, Record, &'a [u8]);
+
+/// A position in each of a snapshot's [layers](Snapshot::layers).
+#[derive(Debug)]
+struct Cursors<'a>([Option<Cursor<'a>>; 3]);
+
+impl<'a> Cursors<'a> {
+    fn new(snapshot: &'a Snapshot, from: &[u8]) -> Self {
+        Cursors(snapshot.layers().map(|file| Some(Cursor::new(file?, from))))
+    }
+
+    /// Takes the next live entry, if its key starts with `prefix`.
+    #[inline]
+    fn next(&mut self, prefix: &[u8]) -> Result<Option<Found<'a>>, ReadError> {
+        loop {
+            let mut least: Option<Found<'a>> = None;
+            // The layers that are at that key, as bits.
+            let mut at_least = 0u8;
+            for (index, layer) in self.0.iter_mut().enumerate() {
+                let Some(cursor) = layer else { continue };
+                let Some((record, key)) = cursor.peek(prefix)? else {
+                    *layer = None;
+                    continue;
+                };
+                match least.as_ref().map_or(Ordering::Less, |least| key.cmp(least.2)) {
+                    Ordering::Less => (least, at_least) = (Some((cursor.file, record, key)), 1 << index),
+                    Ordering::Equal => at_least |= 1 << index,
+                    Ordering::Greater => {}
+                }
+            }
+            for (index, layer) in self.0.iter_mut().enumerate() {
+                if let Some(cursor) = layer {
+                    cursor.next += u32::from(at_least >> index & 1);
+                }
+            }
+            if least.as_ref().is_none_or(|(_, record, _)| !record.is_tombstone()) {
+                return Ok(least);
+            }
+        }
     }
 }
 
@@ -558,35 +634,15 @@ impl<'a> Cursor<'a> {
 pub struct Entries<'a> {
     prefix: &'a [u8],
     skips_releases: bool,
-    base: Cursor<'a>,
-    delta: Option<Cursor<'a>>,
+    cursors: Cursors<'a>,
 }
 
 impl<'a> Entries<'a> {
     fn advance(&mut self) -> Result<Option<Entry<'a>>, ReadError> {
-        loop {
-            let base = self.base.peek(self.prefix)?;
-            let delta = match &mut self.delta {
-                Some(delta) => delta.peek(self.prefix)?.map(|found| (delta, found)),
-                None => None,
-            };
-            let Some((delta, found)) = delta else {
-                return base.map(|found| self.base.take(found)).transpose();
-            };
-            match base
-                .as_ref()
-                .map_or(Ordering::Greater, |(_, key)| (*key).cmp(found.1))
-            {
-                Ordering::Less => return base.map(|found| self.base.take(found)).transpose(),
-                Ordering::Equal => self.base.next += 1,
-                Ordering::Greater => {}
-            }
-            if found.0.is_tombstone() {
-                delta.next += 1;
-            } else {
-                return delta.take(found).map(Some);
-            }
-        }
+        let found = self.cursors.next(self.prefix)?;
+        found
+            .map(|(file, record, key)| entry_of(file, &record, key))
+            .transpose()
     }
 }
 

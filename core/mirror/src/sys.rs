@@ -3,7 +3,7 @@
 //! The safe wrappers rely on these invariants: a snapshot file never changes once it has its final name.
 //! The one exception is a file on which a reader
 //! has given up its [hold](crate::hold); it then reads only the mark until it has a hold again. Readers check file permissions, so
-//! only the publisher's user could break them. The control page, the copy and the workers page do change while mapped,
+//! only the publisher's user could break them. The control page, the copy, the journal and the workers page do change while mapped,
 //! so their words are accessed only through atomics.
 
 use std::fs::File;
@@ -168,6 +168,7 @@ impl Drop for Content {
 }
 
 const _: () = assert!(std::mem::offset_of!(ControlWords, generation) == 64);
+const _: () = assert!(std::mem::offset_of!(ControlWords, journal) == 80);
 const _: () = assert!(std::mem::offset_of!(ControlWords, heartbeat_boot_ms) == 128);
 const _: () = assert!(std::mem::offset_of!(ControlWords, publisher_pid) == 136);
 const _: () = assert!(std::mem::offset_of!(ControlWords, flags) == 140);

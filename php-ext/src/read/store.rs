@@ -323,7 +323,7 @@ impl Store {
         if before.word.is_null() || self.request.has_read.get() || self.has_steps.get() {
             return false;
         }
-        let Some((number, changed)) = source.preview() else {
+        let Some((number, seen, changed)) = source.preview() else {
             return false;
         };
         let mut changes = self.cache.changes.borrow_mut();
@@ -335,7 +335,7 @@ impl Store {
         self.stats.slot().inspect(|slot| slot.set_revision(revision));
         self.validity.set((self.validity.get().0, generation));
         self.view.set(View {
-            seen: generation << 1,
+            seen,
             number,
             revision,
             ..before

@@ -20,7 +20,7 @@ use tonic::{Code, Status};
 
 use super::callers::Callers;
 use super::remote_source::Shared;
-use crate::host::mirror::Mirror;
+use crate::host::mirror::{Mirror, Reads};
 use crate::net::budget::MemoryBudget;
 use crate::net::caller::Peer;
 use crate::net::interruptible::Interruptible;
@@ -79,11 +79,17 @@ impl Proxy {
             };
             return Ok(response.map(|body| Body::new(Interruptible::new(body, Some(interrupt)))));
         }
-        Ok(self.unary(path, &head.headers, body).await)
+        Ok(self.unary(path, &head.headers, body, peer.reads).await)
     }
 
     /// Forwards a call with one request message and one response message.
-    async fn unary(&self, path: &PathAndQuery, headers: &HeaderMap, body: Body) -> Response<Body> {
+    async fn unary(
+        &self,
+        path: &PathAndQuery,
+        headers: &HeaderMap,
+        body: Body,
+        reads: Reads,
+    ) -> Response<Body> {
         // The request is charged to the budget until the call completes.
         let share = self.request_budget.share(Arc::default());
         let body = Counted::new(body, share.clone());
@@ -101,7 +107,7 @@ impl Proxy {
         self.shared.catch_up.notify_one();
         if rpc.waits_for_mirror {
             self.shared.writes.notify_one();
-            once_mirrored(response, &self.mirror).await
+            once_mirrored(response, &self.mirror, reads).await
         } else {
             response
         }
@@ -116,7 +122,7 @@ struct Written {
 }
 
 /// Delays a response until the host's mirror shows its revision.
-async fn once_mirrored(response: Response<Body>, mirror: &Mirror) -> Response<Body> {
+async fn once_mirrored(response: Response<Body>, mirror: &Mirror, reads: Reads) -> Response<Body> {
     // An error response has no message and must remain trailers-only.
     if response.headers().contains_key(Status::GRPC_STATUS) {
         return response;
@@ -133,7 +139,7 @@ async fn once_mirrored(response: Response<Body>, mirror: &Mirror) -> Response<Bo
         }
     };
     if let Some(header) = written_header(&message) {
-        mirror.wait_for_write(&header).await;
+        mirror.wait_for_write_in(&header, reads).await;
     }
     let body = Full::new(message).with_trailers(async move { trailers.map(Ok) });
     Response::from_parts(head, Body::new(body))

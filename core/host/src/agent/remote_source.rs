@@ -381,6 +381,13 @@ impl Source for RemoteSource {
         };
         if was_removed || (mirrors.main.current().is_none() && self.backlog.is_empty()) {
             self.schedule_reload("the mirror directory was removed".to_owned(), mirrors);
+        } else if let Some(reason) = mirrors.main.last_error().filter(|_| self.backlog.is_empty()) {
+            // The files could not follow the journal, and no backlog is left to publish again.
+            if mirrors.main.may_try() {
+                self.schedule_reload(reason, mirrors);
+            } else {
+                self.report_failure(reason, mirrors);
+            }
         } else if !self.backlog.is_empty() {
             if let Err(reason) = self.publish_backlog(mirrors) {
                 self.schedule_reload(reason, mirrors);

@@ -64,6 +64,11 @@ pub fn publish_records(mirrors: &mut Mirrors, state: &State, records: &[Record])
     true
 }
 
+/// Returns whether [`publish_records`] would write only to the journals.
+pub fn can_append_records(mirrors: &Mirrors, state: &State, records: &[Record]) -> bool {
+    mirrors.can_append(state.revision(), &Vec::from_iter(records.iter().map(to_change)))
+}
+
 fn publish_full(mirrors: &mut Mirrors, cluster_id: u64, state: &State) {
     // As in etcd, a range from NUL to NUL has all keys.
     let nul = bytes::Bytes::from_static(b"\0");

@@ -19,6 +19,7 @@ use cfgstore_releases::Host;
 use cfgstore_server_base::metrics::Registry;
 use cfgstore_server_base::start_error::StartError;
 use cfgstore_store::State;
+use futures_util::future::OptionFuture;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot, watch};
 use tonic::{Code, Status};
@@ -67,6 +68,16 @@ pub trait Source {
 
     /// Completes pending work before the mirror is closed.
     fn finish(self, mirrors: &mut Mirrors);
+}
+
+/// The part of the mirror that a local process is known to read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Reads {
+    /// Only the files, as in release 0.6.0.
+    #[default]
+    Files,
+    /// The journal too, as every client that sends frames does.
+    Journal,
 }
 
 /// A handle through which services observe the mirror. Cheap to clone.
@@ -140,17 +151,17 @@ impl Mirror {
         self.host.news.subscribe()
     }
 
-    /// Returns the published revision, or 0 before the first.
+    /// Returns the revision of the files, or 0 before the first.
     pub fn revision(&self) -> i64 {
-        self.progress.get().revision
+        self.progress.get().files_revision
     }
 
-    /// Returns the cluster id, and the revision of that cluster which all mirrors of the host have reached.
+    /// Returns the cluster id, and the revision of that cluster which the files of all the host's mirrors have reached.
     pub(crate) fn shown_everywhere(&self) -> (u64, i64) {
         let cluster_id = self.progress.get().cluster_id;
         let revision = |mirror: MirrorProgress| {
             if mirror.cluster_id == cluster_id {
-                mirror.revision
+                mirror.files_revision
             } else {
                 0
             }
@@ -178,9 +189,46 @@ impl Mirror {
         async move { progress.changed().await.unwrap_or_default() }
     }
 
-    /// Ends the delay of revisions that change no key of the mirror, because somebody may wait for one of them.
-    pub fn hurry(&self) {
+    /// Ends the delay of revisions that change no key of the mirror, because a reader may wait for `revision`. If that
+    /// reads only the files, their delay ends too.
+    pub fn hurry(&self, revision: i64, reads: Reads) {
         self.host.hurry.notify_one();
+        if reads == Reads::Files {
+            self.hurry_files(&self.progress.get(), revision);
+        }
+    }
+
+    fn hurry_files(&self, progress: &MirrorProgress, revision: i64) {
+        if progress.revision < revision {
+            self.host.skips_journal.store(true, Relaxed);
+        } else if progress.files_revision < revision {
+            self.host.files_awaited.notify_one();
+        }
+    }
+
+    /// Waits until a reader sees `revision` in a mirror that `is_of_store` accepts, or until `gives_up`.
+    async fn wait_until_shown(
+        &self,
+        revision: i64,
+        reads: Reads,
+        is_of_store: impl Fn(&MirrorProgress) -> bool,
+        gives_up: impl Fn(&MirrorProgress) -> bool,
+    ) {
+        self.host.hurry.notify_one();
+        let is_over = |now: &MirrorProgress| {
+            let shown = match reads {
+                Reads::Files => now.files_revision,
+                Reads::Journal => now.revision,
+            };
+            let is_over = gives_up(now) || (is_of_store(now) && shown >= revision);
+            // A publish of earlier changes may have used up the last request.
+            if !is_over && reads == Reads::Files {
+                self.hurry_files(now, revision);
+            }
+            is_over
+        };
+        // The host's state owns the sender, so the channel stays open.
+        self.progress.clone().wait_until(is_over).await;
     }
 
     /// Returns the revision that a reader must wait for to see the keys of `state`. After nothing but locks, the
@@ -194,13 +242,9 @@ impl Mirror {
         }
     }
 
-    /// Waits until the main mirror shows `revision`.
+    /// Waits until the files of the main mirror show `revision`.
     pub async fn reached(&self, revision: i64) {
-        self.hurry();
-        // The host's state owns the sender, so the channel stays open.
-        self.progress
-            .clone()
-            .wait_until(|now| now.revision >= revision)
+        self.wait_until_shown(revision, Reads::Files, |_| true, |_| false)
             .await;
     }
 
@@ -214,20 +258,22 @@ impl Mirror {
         self.state().fails_to_publish()
     }
 
-    /// Waits until the mirror shows the revision in `written`, the response header of a write. Waits at most a
+    /// Waits until the mirror's files show the revision in `written`, the response header of a write. Waits at most a
     /// second, and not at all if the mirror is failing or has not been opened.
     pub async fn wait_for_write(&self, written: &ResponseHeader) {
+        self.wait_for_write_in(written, Reads::Files).await;
+    }
+
+    /// Like [`Mirror::wait_for_write`], for the part of the mirror that the writer reads.
+    pub async fn wait_for_write_in(&self, written: &ResponseHeader, reads: Reads) {
         const WAIT_MAX: Duration = Duration::from_secs(1);
-        let (began, mut progress) = (Instant::now(), self.progress.clone());
+        let began = Instant::now();
         let is_idle = |progress: &MirrorProgress| progress.failing || progress.generation == 0;
-        let is_shown = |progress: &MirrorProgress| {
-            progress.cluster_id == written.cluster_id && progress.revision >= written.revision
-        };
-        self.hurry();
+        let is_of_store = |progress: &MirrorProgress| progress.cluster_id == written.cluster_id;
+        let shown = self.wait_until_shown(written.revision, reads, is_of_store, is_idle);
         // The write has succeeded even if the mirror is late.
-        let _ =
-            tokio::time::timeout(WAIT_MAX, progress.wait_until(|now| is_shown(now) || is_idle(now))).await;
-        let now = progress.get();
+        let _ = tokio::time::timeout(WAIT_MAX, shown).await;
+        let now = self.progress.get();
         if now.cluster_id == written.cluster_id {
             self.metrics().known_revision.fetch_max(written.revision, Relaxed);
         }
@@ -426,8 +472,20 @@ async fn run<S: Source>(
     let mut source = new_source(&mut mirrors);
     let mut heartbeat_due = heartbeat(&mut source, &mut mirrors);
     on_ready(&mirrors);
+    let host = mirrors.host.clone();
     loop {
-        let waiting = inbox.next(source.next_event(), heartbeat_due);
+        let (files_due, next) = (
+            mirrors.files_due(),
+            inbox.next(source.next_event(), heartbeat_due),
+        );
+        let waiting = async {
+            tokio::select! {
+                biased;
+                wakeup = next => wakeup,
+                () = host.files_awaited.notified() => Wakeup::Files,
+                Some(()) = OptionFuture::from(files_due.map(|due| tokio::time::sleep_until(due.into()))) => Wakeup::Files,
+            }
+        };
         let wakeup;
         (mirrors, wakeup) = lender.lend_while(mirrors, waiting).await;
 
@@ -438,6 +496,7 @@ async fn run<S: Source>(
                     mirrors.save(false);
                 }
             }
+            Wakeup::Files => mirrors.write_files(),
             Wakeup::Heartbeat if mirrors.is_displaced() => break,
             Wakeup::Heartbeat => {
                 if mirrors.follow_sites() {
@@ -448,6 +507,10 @@ async fn run<S: Source>(
             // The request arrived while the mirror was being opened, or there is no space for the mirror.
             Wakeup::OpenRequest(request) => respond(request, &mirrors),
             Wakeup::Stop => break,
+        }
+        // Under constant events, the timer never gets its turn.
+        if mirrors.files_due().is_some_and(|due| Instant::now() >= due) {
+            mirrors.write_files();
         }
     }
     // An agent would save its last copy into the directory of its successor.
@@ -482,6 +545,8 @@ struct Inbox {
 
 enum Wakeup<E> {
     Event(E),
+    /// The files must get the journals' changes.
+    Files,
     Heartbeat,
     OpenRequest(OpenRequest),
     Stop,

@@ -45,6 +45,8 @@ pub struct MirrorProgress {
     pub generation: u64,
     /// The last published revision, or 0 before the first.
     pub revision: i64,
+    /// The same without the journal's changes, which an extension of release 0.6.0 does not see.
+    pub files_revision: i64,
     /// The cluster to which the revision belongs.
     pub cluster_id: u64,
     pub(crate) published_unix_ms: u64,
@@ -66,6 +68,7 @@ impl MirrorProgress {
         MirrorProgress {
             generation: published.generation(),
             revision: published.revision(),
+            files_revision: published.files_revision(),
             cluster_id: published.cluster_id(),
             published_unix_ms: published.published_unix_ms(),
             keys: published.len(),
@@ -356,9 +359,45 @@ impl MirrorWriter {
 
     /// See [`Publisher::is_quick`]. A mirror that has a failure to recover from is never quick.
     pub fn is_quick(&self, count: usize, bytes: usize) -> bool {
-        let is_sound = !self.is_failing() && self.are_keys_written;
-        let publisher = self.publisher.as_ref();
-        is_sound && publisher.is_some_and(|publisher| publisher.is_quick(count, bytes))
+        (self.sound_publisher()).is_some_and(|publisher| publisher.is_quick(count, bytes))
+    }
+
+    fn sound_publisher(&self) -> Option<&Publisher> {
+        (self.publisher.as_ref()).filter(|_| !self.is_failing() && self.are_keys_written)
+    }
+
+    /// See [`Publisher::prepare_journal`].
+    pub(crate) fn prepare_journal(&mut self) {
+        if let Some(publisher) = &mut self.publisher {
+            publisher.prepare_journal();
+        }
+    }
+
+    /// See [`Publisher::can_append`]. A mirror that has a failure to recover from needs a new generation.
+    pub(crate) fn can_append(&self, revision: i64, changes: &[Change<'_>]) -> bool {
+        (self.sound_publisher()).is_some_and(|publisher| publisher.can_append(revision, changes))
+    }
+
+    /// Like [`MirrorWriter::publish_changes`], for changes that the journal [can take](MirrorWriter::can_append).
+    pub(crate) fn append_changes(&mut self, revision: i64, changes: &[Change<'_>]) -> bool {
+        let appended = self.try_publish(|publisher| publisher.append_changes(revision, changes));
+        self.note_result(appended)
+    }
+
+    /// Publishes the journal's changes as a generation, if it has any. Returns `false` if that fails.
+    ///
+    /// A failing mirror is left to its source. It may lack later changes, so a success here must not end its failure.
+    pub(crate) fn write_files(&mut self) -> bool {
+        let before = self.live.progress.get();
+        if before.files_revision == before.revision || self.is_failing() {
+            return true;
+        }
+        let is_published = self.publish_changes(before.revision, &[]);
+        if before.failing {
+            // An agent has lost its members meanwhile.
+            self.live.progress.update(|progress| progress.failing = true);
+        }
+        is_published
     }
 
     /// Lets the next attempt follow a failure at once.
@@ -386,7 +425,17 @@ impl MirrorWriter {
         &mut self,
         write: impl FnOnce(&mut Publisher) -> Result<cfgstore_mirror::Published, PublishError>,
     ) -> bool {
-        match self.try_publish(write) {
+        let published = self.try_publish(|publisher| {
+            if write(publisher)?.rewrite_deferred {
+                tracing::warn!("the mirror's file system is short of space, only a delta was published");
+            }
+            Ok(())
+        });
+        self.note_result(published)
+    }
+
+    fn note_result(&mut self, published: Result<(), PublishError>) -> bool {
+        match published {
             Ok(()) => {
                 if self.failure.take().is_some() {
                     tracing::info!("the mirror is published again");
@@ -405,7 +454,7 @@ impl MirrorWriter {
 
     fn try_publish(
         &mut self,
-        write: impl FnOnce(&mut Publisher) -> Result<cfgstore_mirror::Published, PublishError>,
+        write: impl FnOnce(&mut Publisher) -> Result<(), PublishError>,
     ) -> Result<(), PublishError> {
         if self.publisher.is_none() {
             self.publisher = Some(self.open_publisher()?);
@@ -417,10 +466,7 @@ impl MirrorWriter {
         let Some(publisher) = &mut self.publisher else {
             unreachable!("it was opened above")
         };
-        let done = write(publisher)?;
-        if done.rewrite_deferred {
-            tracing::warn!("the mirror's file system is short of space, only a delta was published");
-        }
+        write(publisher)?;
         self.live.releases.update_running_steps(publisher.current());
         let progress = publisher.current().map(|published| MirrorProgress::of(published));
         self.live.progress.set(progress.unwrap_or_default());

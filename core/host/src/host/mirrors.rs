@@ -3,6 +3,9 @@
 //! The mirrors of the rules are published first. A write that has waited for the main mirror is therefore
 //! visible in all of them.
 //!
+//! Small changes go into the journals of all mirrors or of none, and the files follow within 5 ms. An extension of release
+//! 0.6.0 reads only the files, so whatever must not wait for them goes there at once.
+//!
 //! POSIX ACLs on a rule's mirror, the socket, its directory and the data directory admit the readers, which needs no
 //! privileges. The other files stay private. A new data directory has mode 0700 and the socket 0660, and a running
 //! server follows a changed mode of the socket's directory within about a second.
@@ -17,10 +20,12 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use cfgstore_client::environment::Name;
+use cfgstore_common::namespace::is_reserved;
 use cfgstore_common::prefix_range_end;
+use cfgstore_flags::flag_name_in_key;
 use cfgstore_link_values::disk::SavedFolder;
 use cfgstore_mirror::releases::HostSteps;
 use cfgstore_mirror::{Change, Entry, KeyRanges, Origin, PublishError, Publisher, Reader, boot_ms};
@@ -39,6 +44,9 @@ use super::saved::{RightsSource, SavedCopies};
 use super::shared::SharedHost;
 use super::state::{MirrorState, SiteStatus};
 use super::{usage_scan, web_keys};
+
+/// How long after the journal's first record the files are written. A timer may add a millisecond.
+const FILES_DELAY: Duration = Duration::from_millis(4);
 
 /// What the readers of a host may read. By default, that is nothing.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -162,6 +170,8 @@ pub struct Mirrors {
     usage_scan: Option<JoinHandle<()>>,
     /// Whether the rights or keys have changed since the last [`Mirrors::save`].
     pub(crate) has_unsaved_rights: bool,
+    /// When the files must get the journals' changes, or `None` if they have them.
+    files_due: Option<Instant>,
     rules: Vec<RuleMirror>,
     /// Why the mirror of a site's user is missing.
     site_error: Option<String>,
@@ -309,6 +319,7 @@ impl Mirrors {
             applied_rights: None,
             usage_scan: None,
             has_unsaved_rights: false,
+            files_due: None,
             group_may_read: None,
         };
         if let Err(error) = mirrors.withdraw_lost_roles() {
@@ -590,15 +601,65 @@ impl Mirrors {
             .iter()
             .flat_map(|replacement| replacement.changes(revision));
         let changes = &Vec::from_iter(of_store.map(|change| steps.change(*change)).chain(own));
-        for mirror in self.rules.iter_mut().filter(|mirror| mirror.is_synced) {
-            mirror.is_synced = mirror.writer.publish_changes(revision, changes);
+
+        let is_appended = replacements.is_empty() && self.can_append(revision, changes);
+        let may_append_later =
+            !is_appended && !self.host.skips_journal.swap(false, Relaxed) && !needs_files(changes);
+        let publish = |writer: &mut MirrorWriter| {
+            if is_appended {
+                return writer.append_changes(revision, changes);
+            }
+            let is_published = writer.publish_changes(revision, changes);
+            if is_published && may_append_later {
+                writer.prepare_journal();
+            }
+            is_published
+        };
+        for mirror in &mut self.rules {
+            if mirror.is_synced {
+                mirror.is_synced = publish(&mut mirror.writer);
+            } else {
+                mirror.writer.write_files();
+            }
         }
-        let is_published = self.main.publish_changes(revision, changes);
+        let is_published = publish(&mut self.main);
+        self.files_due = is_appended.then(|| self.files_due.unwrap_or(began + FILES_DELAY));
         if is_published {
             self.displaced.note_published();
         }
         self.metrics.record_publish(began.elapsed());
         is_published
+    }
+
+    /// Returns whether [`Mirrors::publish_changes`] would write only to the journals, which is always quick.
+    pub(crate) fn can_append(&self, revision: i64, changes: &[Change<'_>]) -> bool {
+        !self.host.skips_journal.load(Relaxed)
+            && self.files_due.is_none_or(|due| Instant::now() < due)
+            && !self.displaced.is_outdated()
+            && self
+                .synced_writers()
+                .all(|writer| writer.can_append(revision, changes))
+            && !needs_files(changes)
+    }
+
+    /// Returns when the files must get the changes that only the journals have.
+    pub fn files_due(&self) -> Option<Instant> {
+        self.files_due
+    }
+
+    /// Makes the files due at once, so that the next changes go there too.
+    pub fn end_journal_delay(&mut self) {
+        self.files_due = Some(Instant::now());
+    }
+
+    /// Gives the files the changes that only the journals have.
+    pub(crate) fn write_files(&mut self) {
+        self.files_due = None;
+        self.host.skips_journal.store(false, Relaxed);
+        for mirror in &mut self.rules {
+            mirror.is_synced &= mirror.writer.write_files();
+        }
+        self.main.write_files();
     }
 
     /// Returns the writers that [`Mirrors::publish_changes`] uses.
@@ -628,6 +689,8 @@ impl Mirrors {
 
     /// See [`MirrorWriter::heartbeat`]. The result is that of the main mirror.
     pub(crate) fn heartbeat(&mut self, is_current: bool) -> bool {
+        // The heartbeat also vouches for the files.
+        self.write_files();
         // This follows a changed mode. A directory that is missing has none.
         if let Some(may_read) = self
             .group_may_read
@@ -722,6 +785,13 @@ impl Mirrors {
         self.main.close();
         self.saved.close();
     }
+}
+
+/// Returns whether every reader must see these changes at once: those of variables, of releases, and of flags, which
+/// include kill switches.
+fn needs_files(changes: &[Change<'_>]) -> bool {
+    let mut keys = changes.iter().map(key_of);
+    keys.any(|key| is_reserved(key) || flag_name_in_key(key).is_some() || Name::of_key(key).is_some())
 }
 
 /// Returns whether the mirrors get a key from one of the `replacements`, and not from the store.

@@ -1,6 +1,7 @@
 //! What every thread of a host gets: the fixed settings, the state, and the signals with which they wake each other.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use cfgstore_proto::cfgstore::v1::local_reader::Kind as ReaderKind;
 use cfgstore_server_base::config::HostConfig;
@@ -30,6 +31,10 @@ pub struct SharedHost {
     pub(crate) first_worker: Notify,
     /// Signals that a reader may wait for the newest revision.
     pub hurry: Arc<Notify>,
+    /// Whether a reader that knows no journal waits for the next changes, so that they go straight to the files.
+    pub(crate) skips_journal: AtomicBool,
+    /// Signals that such a reader waits for changes that are in the journal already.
+    pub(crate) files_awaited: Notify,
 }
 
 impl SharedHost {
@@ -45,6 +50,8 @@ impl SharedHost {
             releases_counted: watch::Sender::default(),
             first_worker: Notify::default(),
             hurry: Arc::default(),
+            skips_journal: AtomicBool::default(),
+            files_awaited: Notify::default(),
         })
     }
 

@@ -14,6 +14,7 @@ use tonic::codegen::http::{HeaderMap, HeaderName};
 
 use crate::host::handover::Handover;
 use crate::host::hold::Origin;
+use crate::host::mirror::Reads;
 use crate::host::rules::LocalAccess;
 use crate::net::budget::ConnectionBytes;
 
@@ -38,6 +39,8 @@ pub struct Peer {
     pub(crate) is_tls: bool,
     /// Whether the client is on this host, at any of the unix sockets.
     pub is_unix: bool,
+    /// What the client is known to read of the host's mirror, and so what its writes wait for.
+    pub reads: Reads,
     /// Whether the connection arrived at a socket that is bound to a loopback address.
     pub(crate) is_loopback_port: bool,
     /// Whether the client has reached a port without a verified certificate. It may still log in.

@@ -22,6 +22,7 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::{HeaderMap, Response};
 
+use crate::host::mirror::Reads;
 use crate::net::SMALL_DATA_BYTES;
 use crate::net::caller::Peer;
 use crate::net::connection::Connection;
@@ -45,7 +46,10 @@ pub(crate) async fn serve(
 ) -> io::Result<()> {
     let _preface = connection.read_u8().await?;
     let mut client = Client {
-        peer: Arc::new(connection.peer()),
+        peer: Arc::new(Peer {
+            reads: Reads::Journal,
+            ..connection.peer()
+        }),
         connection,
         received: Vec::new(),
         unsent: Unsent::new(unsent, config),

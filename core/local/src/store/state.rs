@@ -78,7 +78,7 @@ pub(super) struct State {
     pub needs_checks: bool,
     /// The user id for which `source` has chosen its mirror.
     source_user: u32,
-    generation_word: u64,
+    watched_word: u64,
     check_at_ms: u64,
     required: Option<Required>,
 }
@@ -113,7 +113,7 @@ impl State {
     pub fn is_newest(&self) -> bool {
         self.source.as_ref().is_none_or(|source| {
             coarse_now_ms() < self.check_at_ms
-                && (self.snapshot.is_none() || source.generation_word() == Some(self.generation_word))
+                && (self.snapshot.is_none() || source.watched_word() == Some(self.watched_word))
         })
     }
 }
@@ -267,7 +267,7 @@ impl Shared {
             Ok(view) => {
                 freshness = self.check_staleness(view.stale_ms);
                 new.check_at_ms = if freshness.is_ok() { view.check_at_ms } else { 0 };
-                new.generation_word = view.seen;
+                new.watched_word = view.seen;
                 new.snapshot = source.snapshot().cloned();
                 if self.release != ReleaseMode::Off {
                     new.steps = RunningSteps::of(&source, &view).map(Arc::new);

@@ -15,7 +15,7 @@ const MAX_WRITTEN_BYTES: u64 = COPY_MAX_BYTES as u64;
 const MAX_FREED_BYTES: u64 = 512 << 10;
 /// An upper bound of what a change adds to a file beside its key and value: a record, its place in the order, and
 /// padding.
-const BYTES_PER_CHANGE: u64 = 128;
+pub(super) const BYTES_PER_CHANGE: u64 = 128;
 
 impl Publisher {
     /// Returns whether publishing `count` changes, whose keys and values have `bytes` in all, writes and frees only
@@ -30,7 +30,8 @@ impl Publisher {
         }
 
         let base = current.base().header();
-        let added_bytes = count as u64 * BYTES_PER_CHANGE + bytes as u64;
+        let journal_bytes = current.record().map_or(0, |record| record.header().file_size);
+        let added_bytes = journal_bytes + count as u64 * BYTES_PER_CHANGE + bytes as u64;
         if current.size_bytes() + added_bytes <= MAX_WRITTEN_BYTES {
             // Even a new base is small.
             return true;

@@ -32,6 +32,8 @@ impl Publisher {
                 control.set_generation(without_file, || ());
             }
         }
+        // The same holds for the journal. Readers needed its last record until now.
+        self.journal.remove(&self.claimed.directory.path);
         // The next publish or heartbeat retries failed removals.
         let _ = self.remove_all_but_current(None);
         published.map(drop)
