@@ -46,7 +46,7 @@ help:
 	@echo "make setup-test         Installs the Debian packages for make test-full. Root can run it without a Rust toolchain."
 	@echo "make freeze-release     Records what the build offers and stores, as the commit RELEASE (needs root)."
 	@echo "make soak               Runs the randomised and load tests for hours."
-	@echo "make fuzz               Fuzzes the parser of each file format, the compiler of flags and the frames, for ten minutes."
+	@echo "make fuzz               Fuzzes the parser of each file format, the compiler of flags, the frames and the journal, for ten minutes."
 	@echo "make bench              Measures the store, the log and the mirror."
 	@echo "make bench-php          Measures get, put, watch and lock in PHP beside opcache, APCu, Redis and etcd (about 10 minutes)."
 	@echo "make bench-links        Measures what a link adds to a plain request, and to Laravel beside config:cache."

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Fuzzes the parsers of documents and frames, and the compiler of flags, with libFuzzer, two at a time. Inputs that it has
-# learnt from, logs and failing inputs stay in target/fuzz/. Turn each failing input into a test.
+# Fuzzes the parsers of documents and frames, the compiler of flags and the mirror's journal with libFuzzer, two at a time.
+# Inputs that it has learnt from, logs and failing inputs stay in target/fuzz/. Turn each failing input into a test.
 # usage: fuzz.sh [SECONDS-PER-FORMAT [FORMAT…]]
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 export SECONDS_EACH=${1:-600} OUT=$PWD/target/fuzz
 formats=("${@:2}")
-[ ${#formats[@]} -gt 0 ] || formats=(php ini env yaml json properties toml flag frames)
+[ ${#formats[@]} -gt 0 ] || formats=(php ini env yaml json properties toml flag frames journal)
 
 host=$(rustc --print host-tuple)
 export FUZZER=$OUT/$host/release/cfgstore-documents-fuzz

@@ -198,7 +198,9 @@ impl Reader {
             self.journal
                 .read(words, newest.position, spare_record)
                 .then_some(())?;
-            record_header = Some(Header::unchecked(spare_record.first_chunk()?));
+            let header = Header::unchecked(spare_record.first_chunk()?);
+            (header.mirror_id == held.mirror_id()).then_some(())?;
+            record_header = Some(header);
         }
         let [kept, spare] = &mut self.previews;
         if generation != before.generation {
@@ -423,7 +425,7 @@ mod tests {
         assert_eq!(reader.follow(first).unwrap().generation(), 5);
         // Remove the copy as well.
         crate::directory::remove_copies(publisher.dir());
-        reader.copies = CopyReader::default();
+        (reader.copies, reader.held) = (CopyReader::default(), None);
         // A missing current file is an error, and is not retried.
         std::fs::remove_file(publisher.dir().join("5.snap")).unwrap();
         assert!(matches!(reader.follow(first), Err(ReadError::Missing { .. })));

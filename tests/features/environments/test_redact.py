@@ -209,4 +209,6 @@ def test_a_shorter_generation_leaves_no_end_of_the_last_one(world):
     host = world.store()
     for value in LEAKED, "{}":
         host.ctl("put", KEY, value)
-    assert SECRET.encode() not in (host.dir / "mirror/recent.0").read_bytes()
+    # The files follow the journal a moment after the write.
+    harness.eventually(lambda: all(SECRET.encode() not in file.read_bytes() for file in host.dir.glob("mirror/recent.*")))
+    assert (host.dir / "mirror/recent.0").exists()

@@ -1,5 +1,7 @@
 """A lock changes no mirrored key, so it adds only a header to the mirror of each access rule."""
 
+from harness import eventually
+
 EMPTY_DELTA_BYTES = 192
 
 
@@ -14,7 +16,10 @@ def test_locks_write_no_values_into_the_mirror_of_a_rule(world):
     for _ in range(3):
         store.php(code)
     revision = int(store.php(code))
-    newest = max(mirror.glob("*.snap"), key=lambda file: int(file.stem)).read_bytes()
-    assert len(newest) == EMPTY_DELTA_BYTES
+
+    def newest():
+        return max(mirror.glob("*.snap"), key=lambda file: int(file.stem)).read_bytes()
+
     # A watch begins at the mirror's revision, so that must not fall behind a compaction.
-    assert int.from_bytes(newest[64:72], "little") == revision
+    eventually(lambda: int.from_bytes(newest()[64:72], "little") == revision)
+    assert len(newest()) == EMPTY_DELTA_BYTES

@@ -1,10 +1,11 @@
-//! The fuzzer of the document parsers, of feature flags and of frames. It parses each input in the format that `$FORMAT`
-//! names, and checks what must hold for any bytes.
+//! The fuzzer of the document parsers, of feature flags, of frames and of the mirror's journal. It parses each input in
+//! the format that `$FORMAT` names, and checks what must hold for any bytes.
 
 #![no_main]
 
 mod flag;
 mod frames;
+mod journal;
 
 use std::sync::LazyLock;
 
@@ -18,6 +19,7 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     let format = match FORMAT.as_str() {
         "flag" => return flag::check(bytes),
         "frames" => return frames::check(bytes),
+        "journal" => return journal::check(bytes),
         name => Format::of_extension(name).expect("$FORMAT names a format"),
     };
     match format.parse_skipping_code(bytes, &mut Budget::default()) {

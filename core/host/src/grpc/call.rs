@@ -7,6 +7,7 @@ use cfgstore_server_base::errors;
 use cfgstore_store::{Caller, KeyRange};
 use tonic::{Code, Status};
 
+use crate::host::mirror::Reads;
 use crate::rpc::{Needs, Rpc};
 
 /// Number of bytes of a key that the audit log shows.
@@ -23,6 +24,8 @@ pub struct Call {
     pub caller: Caller,
     /// The reason why the gate refuses the call. Only the Watch service receives such a call.
     pub refusal: Option<Status>,
+    /// What the caller reads of the host's mirror.
+    pub reads: Reads,
     /// What an administrative call refers to.
     pub object: OnceLock<String>,
     /// When the SSO session of the caller ends, in Unix milliseconds.
@@ -34,11 +37,12 @@ pub struct Call {
 impl Call {
     /// Creates the record of an admitted or a refused call.
     #[inline]
-    pub fn new(rpc: &'static Rpc, caller: Caller, refusal: Option<Status>) -> Arc<Call> {
+    pub fn new(rpc: &'static Rpc, caller: Caller, refusal: Option<Status>, reads: Reads) -> Arc<Call> {
         Arc::new(Call {
             rpc,
             caller,
             refusal,
+            reads,
             object: OnceLock::new(),
             keys: OnceLock::new(),
             sign_in_ends: OnceLock::new(),

@@ -790,8 +790,9 @@ impl Mirrors {
 /// Returns whether every reader must see these changes at once: those of variables, of releases, and of flags, which
 /// include kill switches.
 fn needs_files(changes: &[Change<'_>]) -> bool {
+    let is_flag = |key| str::from_utf8(key).is_ok_and(|key| flag_name_in_key(key).is_some());
     let mut keys = changes.iter().map(key_of);
-    keys.any(|key| is_reserved(key) || flag_name_in_key(key).is_some() || Name::of_key(key).is_some())
+    keys.any(|key| is_reserved(key) || is_flag(key) || Name::of_key(key).is_some())
 }
 
 /// Returns whether the mirrors get a key from one of the `replacements`, and not from the store.

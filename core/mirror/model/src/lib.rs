@@ -14,7 +14,7 @@ use loom::thread;
 mod shared;
 
 use atomic::AtomicU64;
-use shared::{ControlWords, RETIRED_BIT};
+use shared::{ControlWords, Position, RETIRED_BIT, Word};
 
 #[derive(Default)]
 struct Mirror {
@@ -114,6 +114,112 @@ fn a_closed_mirror_has_its_last_generation() {
             mirror.control.set_closed(true);
         },
         |mirror| assert!(!mirror.control.is_closed() || mirror.generation() == 1),
+    );
+}
+
+/// A mirror at generation 1, with a journal that has room for one record of one word.
+struct Journaled {
+    control: ControlWords,
+    journal: [AtomicU64; shared::COPY_HEAD_WORDS + 2],
+}
+
+const FIRST_RECORD: Position = Position {
+    generation: 1,
+    record: 1,
+};
+
+impl Default for Journaled {
+    fn default() -> Journaled {
+        let control = ControlWords::default();
+        control.set_generation(1);
+        Journaled {
+            control,
+            journal: Default::default(),
+        }
+    }
+}
+
+impl Journaled {
+    fn read(&self, position: Position) -> Option<Vec<u8>> {
+        let mut record = Vec::new();
+        self.control
+            .read_record(&self.journal, position, &mut record)
+            .then_some(record)
+    }
+}
+
+/// The same with its first record published.
+struct WithRecord(Journaled);
+
+impl Default for WithRecord {
+    fn default() -> WithRecord {
+        let mirror = Journaled::default();
+        mirror.control.append_record(&mirror.journal, FIRST_RECORD, &[7]);
+        WithRecord(mirror)
+    }
+}
+
+#[test]
+fn a_reader_sees_the_record_that_the_word_names() {
+    race(
+        |mirror: &Journaled| mirror.control.append_record(&mirror.journal, FIRST_RECORD, &[7]),
+        |mirror| {
+            let position = mirror.control.newest().position;
+            assert!(position.record == 0 || mirror.read(position) == Some(vec![7]));
+        },
+    );
+}
+
+#[test]
+fn a_reader_that_loses_its_record_finds_the_next_generation() {
+    race(
+        |WithRecord(mirror): &WithRecord| {
+            mirror.control.set_generation(2);
+            shared::erase_records(&mirror.journal[1..]);
+        },
+        |WithRecord(mirror)| match mirror.read(FIRST_RECORD) {
+            Some(record) => assert_eq!(record, [7]),
+            None => assert_eq!(mirror.control.newest().position.generation, 2),
+        },
+    );
+}
+
+#[test]
+fn later_bytes_that_look_like_the_record_are_not_taken_for_it() {
+    race(
+        |WithRecord(mirror): &WithRecord| {
+            mirror.control.set_generation(2);
+            shared::erase_records(&[]);
+            // Another content with the right checksum.
+            mirror.journal[3].fetch_add(1, Relaxed);
+            mirror.journal[4].store(8, Relaxed);
+        },
+        |WithRecord(mirror)| assert!(mirror.read(FIRST_RECORD).is_none_or(|record| record == [7])),
+    );
+}
+
+#[test]
+fn a_reader_never_leaves_the_word_of_a_journal_in_use() {
+    race(
+        |mirror: &Journaled| mirror.control.set_generation(2),
+        |mirror| assert_eq!(mirror.control.newest().word, Word::Journal),
+    );
+}
+
+#[test]
+fn an_abandoned_journal_takes_no_change_back() {
+    race(
+        |WithRecord(mirror): &WithRecord| {
+            mirror.control.set_generation(2);
+            mirror.control.abandon_journal();
+        },
+        |WithRecord(mirror)| {
+            let position = mirror.control.newest().position;
+            assert!(
+                position == FIRST_RECORD || position.generation == 2,
+                "{position:?}"
+            );
+        },
     );
 }
 

@@ -252,10 +252,10 @@ fn a_delta_rejects_a_different_base_with_the_same_generation() {
     let control = fs::read(publisher.dir().join("control")).unwrap();
     let path = publisher.dir().to_path_buf();
     drop(publisher);
-    // Reset the generation word, so that generation 1 is published again with different content.
+    // Reset both words with the generation, so that generation 1 is published again with different content.
     let first = fs::read(snapshot_file(&path, 1)).unwrap();
     let mut back = control.clone();
-    back[64..72].fill(0);
+    back[64..88].fill(0);
     fs::write(path.join("control"), &back).unwrap();
     let mut publisher = Publisher::open(options).unwrap();
     publisher

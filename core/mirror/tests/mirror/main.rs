@@ -3,6 +3,7 @@
 mod background;
 mod crashed_publisher;
 mod damage;
+mod journal;
 mod model;
 mod permissions;
 mod publish_and_read;

@@ -7,7 +7,8 @@ use proptest::prelude::*;
 #[derive(Clone, Debug)]
 enum Step {
     Full(Vec<(Vec<u8>, Vec<u8>)>),
-    Changes(Vec<(Vec<u8>, Option<Vec<u8>>)>),
+    /// Changes, and whether they go into the journal.
+    Changes(Vec<(Vec<u8>, Option<Vec<u8>>)>, bool),
     Reopen,
 }
 
@@ -26,7 +27,8 @@ fn value() -> impl Strategy<Value = Vec<u8>> {
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         1 => prop::collection::vec((key(), value()), 0..30).prop_map(Step::Full),
-        6 => prop::collection::vec((key(), prop::option::of(value())), 0..12).prop_map(Step::Changes),
+        12 => (prop::collection::vec((key(), prop::option::of(value())), 0..12), any::<bool>())
+            .prop_map(|(changes, appends)| Step::Changes(changes, appends)),
         1 => Just(Step::Reopen),
     ]
 }
@@ -62,10 +64,10 @@ fn policy() -> impl Strategy<Value = RewritePolicy> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 150, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 150, rng_seed: proptest::test_runner::RngSeed::Fixed(128), ..ProptestConfig::default() })]
 
     #[test]
-    fn a_snapshot_equals_the_map(policy in policy(), steps in prop::collection::vec(step(), 1..25)) {
+    fn a_snapshot_equals_the_map(policy in policy(), steps in prop::collection::vec(step(), 1..35)) {
         let dir = shm_dir();
         let mut options = options(dir.path());
         options.rewrite = policy;
@@ -81,7 +83,7 @@ proptest! {
                     let entries = pairs.iter().map(|(key, value)| entry(key, value, revision));
                     publisher.publish_full(origin(revision), entries).unwrap();
                 }
-                Step::Changes(changes) => {
+                Step::Changes(changes, appends) => {
                     for (key, value) in changes {
                         match value {
                             Some(value) => model.insert(key.clone(), (value.clone(), revision)),
@@ -92,15 +94,29 @@ proptest! {
                         Some(value) => Change::Put(entry(key, value, revision)),
                         None => Change::Delete { key, mod_revision: revision },
                     });
-                    publisher.publish_changes(revision, changes).unwrap();
+                    if *appends {
+                        publisher.prepare_journal();
+                        publisher.append_changes(revision, &Vec::from_iter(changes)).unwrap();
+                    } else {
+                        publisher.publish_changes(revision, changes).unwrap();
+                    }
                 }
                 Step::Reopen => {
                     drop(publisher);
                     publisher = Publisher::open(options.clone()).unwrap();
                 }
             }
+            reader.watch();
+            if revision % 2 == 0 && reader.preview().is_some() {
+                assert_same(&reader.open_previewed().unwrap().unwrap(), &model);
+            }
             let snapshot = reader.snapshot().unwrap();
             assert_same(&snapshot, &model);
+            assert_same(publisher.current().unwrap(), &model);
+            snapshot.save_to(&dir.path().join("copy")).unwrap();
+            let copy = Snapshot::open_file(&dir.path().join("copy")).unwrap();
+            assert_same(&copy, &model);
+            prop_assert_eq!(snapshot.digest(b"a", b"c").unwrap(), copy.digest(b"a", b"c").unwrap());
             for key in held.last().into_iter().flat_map(|(_, earlier): &(_, Model)| earlier.keys()) {
                 crate::support::assert_same_in_parts(&snapshot, key);
             }

@@ -96,7 +96,7 @@ fn needs_current_rights(rpc: &Rpc) -> bool {
 fn decide(ctx: &Context, auth: &Auth, rpc: &'static Rpc, headers: &HeaderMap, peer: &Peer) -> Arc<Call> {
     let mut caller = caller::anonymous(headers, peer);
     if rpc.needs == Needs::Nothing {
-        return Call::new(rpc, caller, None);
+        return Call::new(rpc, caller, None, peer.reads);
     }
     let identified = identify(ctx, auth, headers, peer, &mut caller);
     let sign_in_ends = identified.as_ref().ok().copied().flatten();
@@ -106,7 +106,7 @@ fn decide(ctx: &Context, auth: &Auth, rpc: &'static Rpc, headers: &HeaderMap, pe
         Some(LocalAccess::Group) if is_guarded => Err(errors::of_auth(AuthError::PermissionDenied)),
         _ => check_needs(ctx, auth, rpc.needs, &caller).map_err(errors::of_auth),
     });
-    let call = Call::new(rpc, caller, admitted.err());
+    let call = Call::new(rpc, caller, admitted.err(), peer.reads);
     if let Some(end) = sign_in_ends {
         call.sign_in_ends.get_or_init(|| end);
     }

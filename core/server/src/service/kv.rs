@@ -39,20 +39,20 @@ impl Kv {
             .ctx
             .propose_authorized(self.ctx.limits(), &call.caller, &command)
             .await?;
-        self.wait_for_mirror(&done).await;
+        self.wait_for_mirror(call, &done).await;
         Ok(done)
     }
 
-    async fn wait_for_mirror(&self, done: &Done) {
+    async fn wait_for_mirror(&self, call: &Call, done: &Done) {
         if let Some(mirror) = &self.mirror {
-            mirror.wait_for_write(&done.header).await;
+            mirror.wait_for_write_in(&done.header, call.reads).await;
         }
     }
 
     /// A local process learns the newest revision from a read, and then waits for the mirror to show it.
-    fn hurry_mirror(&self) {
+    fn hurry_mirror(&self, call: &Call) {
         if let Some(mirror) = &self.mirror {
-            mirror.hurry();
+            mirror.hurry(self.ctx.member.state().revision(), call.reads);
         }
     }
 
@@ -137,7 +137,7 @@ impl Kv {
 
     async fn write_txn(&self, call: &Call, txn: Txn, grants: &[LeaseGrant]) -> Reply<pb::TxnResponse> {
         let (done, keys) = self.commit_txn(self.ctx.limits(), call, txn, grants).await?;
-        self.wait_for_mirror(&done).await;
+        self.wait_for_mirror(call, &done).await;
         let Done { outcome, header } = done;
         let Outcome::Txn(outcome) = outcome else {
             return Err(mismatch(&outcome));
@@ -215,7 +215,7 @@ impl Kv {
             }
             self.ctx.linearizable().await?;
         }
-        self.hurry_mirror();
+        self.hurry_mirror(&call);
         let range = convert::range(request).map_err(errors::of_command)?;
         let state = self.ctx.serializable().await?;
         let header = self.ctx.header(state.revision());
@@ -304,7 +304,7 @@ impl Kv {
         if !serializable {
             self.ctx.linearizable().await?;
         }
-        self.hurry_mirror();
+        self.hurry_mirror(&call);
         self.read_txn(&call, txn).await
     }
 

@@ -464,7 +464,7 @@ fn the_generation_word_can_be_read_through_its_address() {
     let dir = shm_dir();
     let mut publisher = open(dir.path());
     let reader = Reader::open(publisher.dir()).unwrap();
-    let pointer = reader.generation_ptr();
+    let pointer = reader.watched_ptr();
     // SAFETY: the pointer is valid while the reader exists, and all writes happen on this thread.
     let word = || unsafe { pointer.read_volatile() };
     assert_eq!(word(), 0);

@@ -181,7 +181,7 @@ fn a_preview_can_be_opened_when_its_generation_is_long_gone() {
         publisher
             .publish_changes(revision, [put(key, "1", revision)])
             .unwrap();
-        let changed = reader.preview().unwrap();
+        let (_, changed) = reader.preview().unwrap();
         assert_eq!(changed.revision(), revision);
         assert!(changed.keys_since(mark).unwrap().eq([key.as_bytes()]));
         mark = changed.generation_id();

@@ -168,6 +168,7 @@ pub fn is_freed(file: &std::fs::File) -> bool {
 pub fn parking_reader(publisher: &Publisher) -> cfgstore_mirror::Reader {
     let mut reader = cfgstore_mirror::Reader::open(publisher.dir()).unwrap();
     reader.allow_parking();
+    reader.watch();
     reader.snapshot().unwrap();
     reader
 }

@@ -59,7 +59,7 @@ impl Kv {
             if let Some(depth) = depth_of_success(outcome) {
                 drop(key_guard);
                 // A local caller reads from the host's copy of the store, and must find the sum there.
-                self.wait_for_mirror(&done).await;
+                self.wait_for_mirror(&call, &done).await;
                 return Ok(Response::new(IncrementResponse {
                     header: Some(done.header),
                     counted: true,

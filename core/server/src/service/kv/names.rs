@@ -84,7 +84,7 @@ impl Kv {
             if outcome.succeeded {
                 drop(turn);
                 let deleted = plan.removes_field || outcome.responses.iter().any(has_deleted);
-                self.wait_for_mirror(&done).await;
+                self.wait_for_mirror(&call, &done).await;
                 return Ok(Response::new(WriteNamesResponse {
                     header: Some(done.header),
                     false_conditions: Vec::new(),
@@ -175,7 +175,7 @@ impl Kv {
             }
             if !check_only {
                 // A local caller then waits for the mirror to show this revision.
-                self.hurry_mirror();
+                self.hurry_mirror(call);
                 response.header = Some(self.ctx.current_header());
             }
         }
