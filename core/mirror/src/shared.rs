@@ -142,11 +142,11 @@ impl ControlWords {
     #[inline]
     pub fn read_record(&self, journal: &[AtomicU64], position: Position, record: &mut Vec<u8>) -> bool {
         let words = journal.get(position.record..).unwrap_or_default();
-        // A later record may have any bytes in this place, so only the control page can vouch for the copy. `read_copy`
-        // ends with the fence that orders this load.
-        words.len() >= COPY_HEAD_WORDS
-            && read_copy(words, position.to_word(), record)
-            && self.journal.load(Relaxed) >> RECORD_BITS == position.generation
+        let is_whole = words.len() >= COPY_HEAD_WORDS && read_copy(words, position.to_word(), record);
+        // A later record may have any bytes in this place, so only the control page can vouch for the copy. The fence also
+        // shows a caller whose record was erased the generation that has replaced it.
+        fence(Acquire);
+        is_whole && self.journal.load(Relaxed) >> RECORD_BITS == position.generation
     }
 
     /// Loads the generation word, including the retired bit. A reader that sees a generation also sees its files.
