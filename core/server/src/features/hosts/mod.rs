@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 use cfgstore_common::IgnorePoison;
 use cfgstore_host::grpc::unread::bounded;
 use cfgstore_host::grpc::{Reply, Request, Streaming};
-use cfgstore_host::host::mirror::Mirror;
+use cfgstore_host::host::mirror::{Mirror, Reads};
 use cfgstore_host::host::pools::series::last_completed_step;
 use cfgstore_host::host::report::HostIdentity;
 use cfgstore_host::host::usage::{UsageSummary, summarize_usage};
@@ -363,6 +363,8 @@ impl Hosts {
 
     /// Asks the agents to report as soon as they show this revision.
     fn prompt_agents(&self, revision: i64) {
+        // The report of this member's own host has only the revision of its files.
+        self.mirror.hurry(revision, Reads::Files);
         self.awaited.send_if_modified(|awaited| {
             let is_higher = revision > *awaited;
             *awaited = revision.max(*awaited);
