@@ -134,6 +134,8 @@ fn read_header(file: &File) -> io::Result<Header> {
 fn encode_delta(base: &Header, newest: &Header, items: Vec<Item<'_>>, max_bytes: u64) -> Option<Vec<u8>> {
     let identity = Identity {
         flags: FLAG_DELTA,
+        // Changes from the journal leave the generation alone, but a delta is valid only with a later one than its base.
+        generation: newest.generation.max(base.generation.saturating_add(1)),
         base_generation: base.generation,
         base_check: base.check(),
         ..Identity::base_like(newest)

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use cfgstore_mirror::{KeyRanges, Origin, PublishError, Publisher, Reader, Snapshot};
+use cfgstore_mirror::{AppendableCopy, KeyRanges, Origin, PublishError, Publisher, Reader, Snapshot};
 use proptest::prelude::*;
 
 use crate::support::*;
@@ -92,6 +92,23 @@ fn a_record_changes_no_file_and_no_earlier_snapshot() {
     snapshot.save_to(&copy).unwrap();
     let saved = Snapshot::open_file(&copy).unwrap();
     assert_eq!((saved.revision(), value_of(&saved, "a")), (3, Some("3")));
+}
+
+#[test]
+fn a_saved_copy_can_be_extended_by_a_record_on_its_own_generation() {
+    let dir = shm_dir();
+    let mut publisher = started(dir.path());
+    publish_large(&mut publisher, 3);
+    let path = dir.path().join("copy");
+    let mut copy = AppendableCopy::create(publisher.current().unwrap(), &path).unwrap();
+    for (key, revision) in [("b", 4), ("c", 5)] {
+        append(&mut publisher, key, "1");
+        let changed = std::iter::once(key.as_bytes());
+        copy = copy.append(publisher.current().unwrap(), changed).unwrap();
+        let saved = Snapshot::open_file(&path).unwrap();
+        assert_eq!((saved.revision(), value_of(&saved, key)), (revision, Some("1")));
+        write_files(&mut publisher);
+    }
 }
 
 #[test]
