@@ -632,9 +632,10 @@ impl Mirrors {
     }
 
     /// Returns whether [`Mirrors::publish_changes`] would write only to the journals, which is always quick.
+    ///
+    /// It ignores the clock, so that the answer still holds when the caller publishes.
     pub(crate) fn can_append(&self, revision: i64, changes: &[Change<'_>]) -> bool {
         !self.host.skips_journal.load(Relaxed)
-            && self.files_due.is_none_or(|due| Instant::now() < due)
             && !self.displaced.is_outdated()
             && self
                 .synced_writers()
@@ -650,6 +651,7 @@ impl Mirrors {
     /// Makes the files due at once, so that the next changes go there too.
     pub fn end_journal_delay(&mut self) {
         self.files_due = Some(Instant::now());
+        self.host.skips_journal.store(true, Relaxed);
     }
 
     /// Gives the files the changes that only the journals have.

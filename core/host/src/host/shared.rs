@@ -31,7 +31,7 @@ pub struct SharedHost {
     pub(crate) first_worker: Notify,
     /// Signals that a reader may wait for the newest revision.
     pub hurry: Arc<Notify>,
-    /// Whether a reader that knows no journal waits for the next changes, so that they go straight to the files.
+    /// Whether the next changes go straight to the files, because these are due or a reader that knows no journal waits.
     pub(crate) skips_journal: AtomicBool,
     /// Signals that such a reader waits for changes that are in the journal already.
     pub(crate) files_awaited: Notify,
