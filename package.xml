@@ -1436,11 +1436,13 @@
    <file name="core/mirror/src/format.rs" role="src"/>
    <file name="core/mirror/src/hash.rs" role="src"/>
    <file name="core/mirror/src/hold.rs" role="src"/>
+   <file name="core/mirror/src/journal.rs" role="src"/>
    <file name="core/mirror/src/keys.rs" role="src"/>
    <file name="core/mirror/src/lib.rs" role="src"/>
    <file name="core/mirror/src/notes.rs" role="src"/>
    <file name="core/mirror/src/options.rs" role="src"/>
    <file name="core/mirror/src/publisher.rs" role="src"/>
+   <file name="core/mirror/src/publisher/append.rs" role="src"/>
    <file name="core/mirror/src/publisher/quick.rs" role="src"/>
    <file name="core/mirror/src/publisher/withdraw.rs" role="src"/>
    <file name="core/mirror/src/publisher/write.rs" role="src"/>
