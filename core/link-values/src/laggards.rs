@@ -1,12 +1,13 @@
 //! Decides which of a host's processes lack the stored values of an environment, such as a worker with an old password.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use cfgstore_common::join_abbreviated;
 use cfgstore_links::{PhpCommand, Role, frameworks};
 use cfgstore_proto::cfgstore::v1::EnvironmentUsage;
 
+use crate::disk::DiskCopy;
 use crate::processes::{Process, ProcessValues};
 use crate::{Activity, Cause, Fingerprint, Laggard, Processes, ValuesId};
 
@@ -31,6 +32,17 @@ pub fn displaced_laggard(names: &[String], revision: i64) -> Laggard {
             .collect(),
         revision,
         ..new_laggard(Cause::Displaced, "")
+    }
+}
+
+/// Returns the [`displaced_laggard`] for a held copy, with the roles of the access rules that it is lent to.
+pub fn held_copy_laggard(copy: &DiskCopy) -> Laggard {
+    let loans = copy.loans.iter().filter(|_| !copy.is_held_whole());
+    let roles: BTreeSet<_> = loans.flat_map(|loan| &loan.roles).collect();
+    let roles = join_abbreviated(roles.into_iter().cloned());
+    Laggard {
+        rule_roles: roles.chars().take(MAX_HELD_NAMES_CHARS).collect(),
+        ..displaced_laggard(&copy.held_names(), copy.revision)
     }
 }
 

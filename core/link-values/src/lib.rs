@@ -33,7 +33,8 @@ pub use cfgstore_proto::cfgstore::v1::laggard::Cause;
 pub use cfgstore_proto::cfgstore::v1::remark::Kind as RemarkKind;
 pub use cfgstore_proto::cfgstore::v1::{Laggard, Remark};
 pub use laggards::{
-    displaced_laggard, edited_laggard, is_edit_of, is_holding, may_hold, new_laggard, resolves_automatically,
+    displaced_laggard, edited_laggard, held_copy_laggard, is_edit_of, is_holding, may_hold, new_laggard,
+    resolves_automatically,
 };
 pub use processes::{Activity, EarlierProcess, Processes, UsageRecord};
 pub use snapshot::UsageSnapshot;

@@ -98,7 +98,7 @@ pub fn starting_workers(notes: &[&Note], processes: &Processes, expected: Values
 /// Returns the queue workers that have exited for a change or failed to start, and that no working successor has
 /// replaced.
 pub fn missing_workers(notes: &[&Note], processes: &Processes, tag: EnvironmentTag) -> Vec<Remark> {
-    let mut by_name = BTreeMap::<(&str, bool), Remark>::new();
+    let mut by_name = BTreeMap::<(&str, bool, bool), Remark>::new();
     for note in notes.iter().filter(|note| note.age() < MAX_NOTE_AGE) {
         let Some(worker) = note.worker() else {
             continue;
@@ -109,17 +109,22 @@ pub fn missing_workers(notes: &[&Note], processes: &Processes, tag: EnvironmentT
         let is_retry = worker.stage == Stage::Starting
             && matches!(worker.predecessor, Some(Stage::Starting | Stage::Failed))
             && (worker.is_awaited || note.age() < WORKER_START_TIMEOUT);
-        if (is_running(note, worker, processes, tag) && !is_retry) || worker.stage == Stage::Working {
+        let runs = is_running(note, worker, processes, tag);
+        if (runs && !is_retry) || worker.stage == Stage::Working {
             continue;
         }
 
         let has_failed = worker.stage != Stage::Left;
+        let is_retrying = runs || worker.is_between_attempts(note.age());
         // Workers with the same name and fate are counted in one remark.
         let new_group = Remark {
             has_failed,
+            is_retrying,
             ..new_remark(RemarkKind::WorkerLeft, &worker.name, "", note.age())
         };
-        let group = by_name.entry((&worker.name, has_failed)).or_insert(new_group);
+        let group = by_name
+            .entry((&worker.name, has_failed, is_retrying))
+            .or_insert(new_group);
         group.count += 1;
         group.age_secs = group.age_secs.min(note.age().as_secs() as u32);
     }

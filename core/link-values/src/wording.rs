@@ -32,6 +32,8 @@ pub const EDITED: &str = "edited";
 pub const IGNORED_EDIT: &str = "ignored_edit";
 /// The cause of a finding about the variables that a host holds on to after a restore.
 pub const DISPLACED: &str = "displaced";
+/// The cause of a finding about a worker in whose place none works.
+pub const WORKER_LEFT: &str = "worker_left";
 /// The advice for a configuration cache of Laravel that its link does not know.
 pub const OWN_CACHE_ADVICE: &str = "repeat `sudo cfgctl env setup` for the site, which records that cache, and run `php artisan config:cache` after each change";
 
@@ -194,7 +196,7 @@ pub fn describe_remark(environment: &Name, remark: &Remark) -> Option<UsageFindi
     };
     Some(UsageFinding {
         processes: remark.count,
-        is_transient: is_successor_due(remark),
+        is_transient: remark.is_retrying || is_successor_due(remark),
         ..finding
     })
 }
@@ -213,10 +215,18 @@ fn describe_missing_worker(remark: &Remark, name: &str, ago: &str) -> (String, &
         count => format!(" (and {} more)", count - 1),
     };
     if remark.has_failed {
-        return (
-            format!("{name}{more} failed soon after its start {ago}, and no successor works"),
-            "read its log, and correct the value. A worker whose process still runs then tries again by itself, so start only one that has ended",
-        );
+        let failed = format!("{name}{more} failed soon after its start {ago}");
+        return if remark.is_retrying {
+            (
+                format!("{failed}, and keeps trying"),
+                "read its log, and correct the value. It then comes up by itself",
+            )
+        } else {
+            (
+                format!("{failed}, and no successor works"),
+                "read its log, correct the value, and start it unless a supervisor does",
+            )
+        };
     }
 
     let stopped = format!("{name}{more} stopped for a change {ago}");
@@ -306,19 +316,7 @@ fn laggard_message(laggard: &Laggard) -> String {
         Cause::OwnVariables => format!("the container has its own {name} instead of the stored value"),
         Cause::Edited => format!("the application has edited {name}, and the store has other values"),
         Cause::OldSettings => format!("PHP's ini files or pools have {name} from the container's start"),
-        Cause::Displaced => {
-            let revision = match laggard.revision {
-                0 => String::new(),
-                revision => format!(" of revision {revision}"),
-            };
-            if name.is_empty() {
-                format!(
-                    "the host serves all its values{revision}, because the restored store does not give the environment or its secrets to the host, or to one of its access rules"
-                )
-            } else {
-                format!("the host serves its values{revision} instead of the restored backup's, for {name}")
-            }
-        }
+        Cause::Displaced => describe_hold(laggard, &name),
         Cause::Starting if laggard.count > 0 => {
             format!("{who} has restarted, and has not reached its queue yet")
         }
@@ -357,6 +355,37 @@ fn laggard_message(laggard: &Laggard) -> String {
     }
 }
 
+/// Says what a host holds on to since a restore. `names` lists the held variables.
+fn describe_hold(laggard: &Laggard, names: &str) -> String {
+    let revision = match laggard.revision {
+        0 => String::new(),
+        revision => format!(" of revision {revision}"),
+    };
+    let roles = sanitize(&laggard.rule_roles);
+    if !names.is_empty() {
+        format!("the host serves its values{revision} instead of the restored backup's, for {names}")
+    } else if !roles.is_empty() {
+        format!(
+            "the host serves the stored values and follows changes, but its access rules keep rights that the restored store does not give to their roles: {roles}"
+        )
+    } else if revision.is_empty() {
+        // A reader of the host's copy cannot tell the two cases apart.
+        "the host keeps the environment or its secrets for itself or for an access rule, although the restored store does not give them".into()
+    } else {
+        format!(
+            "the host serves all its values{revision}, because the restored store does not give it the environment or its secrets"
+        )
+    }
+}
+
+/// Names the commands that give an access rule's role its rights again.
+fn rule_advice(environment: &Name) -> String {
+    let folder = environment.folder();
+    format!(
+        "run those that the backup lacks of `cfgctl role add ROLE`, `cfgctl role grant-permission ROLE read --prefix {folder}`, `cfgctl user grant-role host:NAME ROLE` and `cfgctl env grant {environment} --role ROLE`. `cfgctl env set {environment} --variables=backup` instead takes the environment from such a rule"
+    )
+}
+
 /// Returns the user's next step for a laggard.
 fn laggard_next_step(environment: &Name, laggard: &Laggard) -> String {
     let role = Role::from_number(laggard.role);
@@ -372,6 +401,14 @@ fn laggard_next_step(environment: &Name, laggard: &Laggard) -> String {
             &edit_advice(environment.as_str(), file)
         }
         Cause::OldSettings => "restart the container",
+        Cause::Displaced if !laggard.rule_roles.is_empty() && laggard.name.is_empty() => {
+            &rule_advice(environment)
+        }
+        Cause::Displaced if !laggard.rule_roles.is_empty() => &format!(
+            "{}. That also takes the environment from the access rules whose roles lack their rights since the restore: {}",
+            displaced_advice(environment.as_str()),
+            sanitize(&laggard.rule_roles)
+        ),
         Cause::Displaced if laggard.name.is_empty() => &format!(
             "run `sudo cfgctl env grant {environment} --host NAME`, or `sudo cfgctl env unlock` if the master key is missing, or give the rule's roles their permissions and grants again. Then, {}",
             displaced_advice(environment.as_str())

@@ -169,8 +169,7 @@ impl<'a> Waiter<'a> {
                         .partition(|holdout| holdout.finding.is_transient);
                     remainder.manual.extend(manual);
                     if let Some(obstacle) = verdict.obstacle {
-                        let reason = format!("old values of {name} may still be in use: {obstacle}");
-                        remainder.reasons.push(reason);
+                        remainder.reasons.push(obstacle.explain(name));
                         let named = transient.iter().take(MAX_WARNINGS);
                         remainder.reasons.extend(named.map(Holdout::to_string));
                     }

@@ -15,7 +15,7 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::seal::is_managed;
 use cfgstore_link_values::disk::{SealedOverrides, digest};
 use cfgstore_link_values::{
-    Cause, EnvironmentTag, Fingerprint, Laggard, Processes, UsageRecord, UsageSnapshot, displaced_laggard,
+    Cause, EnvironmentTag, Fingerprint, Laggard, Processes, UsageRecord, UsageSnapshot, held_copy_laggard,
     new_laggard,
 };
 use cfgstore_links::Link;
@@ -119,9 +119,7 @@ fn scan(host: &SharedHost, mirrors: MirrorSnapshots) -> ScanResult {
         };
         // This comes first, because a report has room for only the first few.
         if let Some(held) = name.as_ref().and_then(|name| state.held.get(name)) {
-            usage
-                .laggards
-                .insert(0, displaced_laggard(&held.held_names(), held.revision));
+            usage.laggards.insert(0, held_copy_laggard(held));
         }
         ScannedEnvironment { name, usage }
     };

@@ -30,6 +30,8 @@ pub const WORKER_START_TIMEOUT: Duration = Duration::from_secs(30);
 pub const WORKER_RESTART_TIMEOUT: Duration = Duration::from_secs(10);
 /// A worker that exits within this time of its start has probably failed because of its variables.
 pub const EARLY_EXIT_WINDOW: Duration = Duration::from_secs(60);
+/// A failed worker pauses for a minute at most. If its note is much older, another process has got its id.
+const LONGEST_RETRY_GAP: Duration = Duration::from_secs(90);
 
 /// A queue worker's report about itself.
 #[derive(Clone, Serialize, Deserialize)]
@@ -142,6 +144,14 @@ impl WorkerStatus {
     /// or under `docker exec`.
     pub fn is_below_entrypoint(&self) -> bool {
         self.command.is_some()
+    }
+
+    /// Returns whether the worker has failed after a change, and waits for its next attempt. `age` is that of its note.
+    pub(crate) fn is_between_attempts(&self, age: Duration) -> bool {
+        self.stage == Stage::Failed
+            && self.is_after_change
+            && age < LONGEST_RETRY_GAP
+            && process_exists(self.process)
     }
 
     fn to_note(&self, link: &Link) -> Note {

@@ -44,6 +44,23 @@ pub async fn read_held(client: &Client, environment: &Name) -> Option<Variables>
     }
 }
 
+/// Fails if the store refuses to reveal the secrets among `wanted`, as it would without a hold. Root is not asked, because
+/// it needs the held values to repair the store.
+pub async fn check_may_reveal(
+    client: &Client,
+    environment: &Name,
+    wanted: &cfgstore_client::environments::Variables,
+) -> Result<(), Error> {
+    if rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
+    match client.reveal(environment, wanted.clone()).await {
+        Err(error) if error.kind == ErrorKind::Denied => Err(error),
+        // The restored store may lack their key. The host has it.
+        _ => Ok(()),
+    }
+}
+
 /// Returns whether this host holds on to any variable of an environment. It does not ask the store.
 pub fn is_held(client: &Client, environment: &Name) -> bool {
     let published = read_published(client, environment, MinRevision::default());

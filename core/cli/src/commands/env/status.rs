@@ -82,9 +82,10 @@ pub async fn run(connection: &Connection, arguments: &Status, output: &mut Outpu
     // cfgctl treats a closed pipe as success, so an error of printing is returned only if the verdict is good.
     let printed = print_status(name, &verdict.status, verdict.obstacle.is_none(), output);
     match verdict.obstacle {
-        Some(obstacle) => Err(Failure::unconfirmed(cause!(
-            "old values of {name} may still be in use: {obstacle}"
-        ))),
+        Some(obstacle) => {
+            let reason = obstacle.explain(name);
+            Err(Failure::unconfirmed(cause!("{reason}")))
+        }
         None => printed,
     }
 }

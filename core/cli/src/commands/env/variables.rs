@@ -211,10 +211,12 @@ async fn get_variable(
     revision: i64,
     from_host_copy: bool,
 ) -> Result<String, Error> {
+    let mut is_held = false;
     let variables = if revision == 0
         && !from_host_copy
         && let Some(held) = held::read_held(client, environment).await
     {
+        is_held = true;
         Warning::HeldHere { environment }.print();
         EncryptedVariables::from_local(client, environment, held)
     } else {
@@ -249,6 +251,9 @@ async fn get_variable(
 
     if is_unresolved {
         needed.retain(|other, _| other == name);
+    }
+    if is_held {
+        held::check_may_reveal(client, environment, &needed).await?;
     }
     let texts = variables.reveal(needed).await?;
     let value = if is_unresolved {

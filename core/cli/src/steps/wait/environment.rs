@@ -11,7 +11,7 @@ use cfgstore_client::fleet::environment_status;
 use cfgstore_client::{Client, Error};
 use cfgstore_common::join_abbreviated;
 use cfgstore_join::pb::{EnvironmentOnHost, EnvironmentStatus, EnvironmentStatusRequest, UsageFinding};
-use cfgstore_link_values::wording::{CURRENT, LOST};
+use cfgstore_link_values::wording::{CURRENT, LOST, WORKER_LEFT};
 use serde_json::{Value, json};
 
 use super::{Deadline, MAX_WARNINGS, last_release};
@@ -50,10 +50,14 @@ pub struct Verdict {
     pub obstacle: Option<Obstacle>,
 }
 
-/// Why old values may still be in use.
+/// Why a wait has not succeeded.
 pub enum Obstacle {
     /// A list such as "web1 is outdated".
     Hosts {
+        list: String,
+    },
+    /// The same list, if those hosts only lack workers.
+    Workers {
         list: String,
     },
     /// The message of a finding that concerns no single host.
@@ -138,7 +142,13 @@ impl EnvironmentWait<'_> {
             .filter(|host| host.state != CURRENT && host.findings.iter().any(|finding| self.counts(finding)));
         let list = join_abbreviated(lagging.map(|host| format!("{} is {}", host_title(host), host.state)));
         if !list.is_empty() {
-            return Some(Obstacle::Hosts { list });
+            let findings = hosts.iter().flat_map(|host| &host.findings);
+            let mut counted = findings.filter(|finding| self.counts(finding));
+            return Some(if counted.all(|finding| finding.cause == WORKER_LEFT) {
+                Obstacle::Workers { list }
+            } else {
+                Obstacle::Hosts { list }
+            });
         }
         if let Some(finding) = status.warnings.iter().find(|finding| self.counts(finding)) {
             let message = finding.message.clone();
@@ -211,10 +221,20 @@ impl fmt::Display for Holdout {
     }
 }
 
+impl Obstacle {
+    /// Returns the whole sentence about an environment.
+    pub fn explain(&self, name: &Name) -> String {
+        match self {
+            Obstacle::Workers { .. } => format!("not all workers of {name} are working: {self}"),
+            _ => format!("old values of {name} may still be in use: {self}"),
+        }
+    }
+}
+
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Obstacle::Hosts { list } => f.write_str(list),
+            Obstacle::Hosts { list } | Obstacle::Workers { list } => f.write_str(list),
             Obstacle::Elsewhere { message } => f.write_str(message),
             Obstacle::UnknownHosts { reason } => {
                 write!(f, "the member may not know all hosts, because {reason}")
