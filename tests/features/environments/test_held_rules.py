@@ -59,7 +59,10 @@ def test_each_rule_of_an_application_host_keeps_what_it_had_until_its_revocation
 
     # The values are the store's again, but the rights are not.
     bring_back(host, store)
-    until_held(store, "access rules")
+    finding = until_held(store, "follows changes")
+    assert "deleted, lost, name, narrowed;" in finding and "user grant-role host:NAME ROLE" in finding
+    got = users.ctl(host, SHOP, "env", "get", PROD, "DB_PASSWORD")
+    assert not got.stdout and "permission to reveal" in got.stderr
     switch_off(host).start()
     eventually(lambda: passwords() == ["rotated"] * 3, "the mirrors after the reboot")
     assert read(users, host, "bin", f"{FOLDER}NAME") == "Shop"
@@ -77,7 +80,7 @@ def test_each_rule_of_an_application_host_keeps_what_it_had_until_its_revocation
     eventually(lambda: passwords() == ["rotated", None, None], "the revocation that the host has missed")
     eventually(lambda: read(users, host, "bin", f"{FOLDER}NAME") is None, "the deletion of a role that the store lacks")
 
-    until_held(store, "access rules")
+    until_held(store, "follows changes")
     refusal(store, "env", "revoke", PROD, "--role=lots")
     store.ctl("env", "revoke", PROD, "--role=lost")
     eventually(lambda: passwords() == [None] * 3 and not holders(store), "the end of the hold")
@@ -98,7 +101,7 @@ def test_a_rule_of_a_single_host_keeps_unchanged_variables_unless_it_has_lost_it
     shutil.rmtree(f"{store.dir}-backups")
     rules.write_text(f"user:{SHOP}=shop\nuser:{BLOG}=other")
     store.start().ctl("backup", "restore", backup, "--yes")
-    until_held(store, "access rules")
+    until_held(store, "follows changes")
     until_followed(store, store)
     assert users.password(store, SHOP) == users.password(switch_off(store).start(), SHOP) == PASSWORD
     assert users.password(store, BLOG) is None

@@ -103,15 +103,29 @@ def test_a_worker_that_fails_after_a_change_tries_again_until_it_is_stopped(site
     site.set("HOST=typo")
     for each in workers:
         until_logged(each, "tries again in 4s")
-    assert short.wait(PATIENCE_SECS) == 255 and "no successor works" in until_found(site.host, "worker_left")
+    assert short.wait(PATIENCE_SECS) == 255 and "keeps trying" in until_found(site.host, "worker_left")
     stopped.terminate()
     stopped.wait(PATIENCE_SECS)
 
     site.set("HOST=db2")
     until_logged(worker, "ready db2")
-    eventually(lambda: "more)" not in until_found(site.host, "worker_left"))
+    eventually(lambda: "no successor works" in until_found(site.host, "worker_left"))
+    assert "not waiting for" in site.host.try_ctl("env", "set", ENV, "HOST=db2", "--wait").stderr
     worker.terminate()
     assert worker.wait(PATIENCE_SECS) == 0 and "ready db2" not in stopped.log()
+
+
+def test_a_write_waits_for_a_worker_that_tries_again(site):
+    site.write("artisan", WORKER.replace("pass('booting');", "getenv('HOST') === 'typo' && throw new \\Exception;"))
+    worker = start(site, "php artisan queue:work")
+    site.set("HOST=typo")
+    until_logged(worker, "tries again")
+    broken = site.host.try_ctl("env", "set", ENV, "OTHER=1", "--wait", "--wait-timeout=3")
+    assert broken.returncode == 8 and "artisan queue:work" in broken.stderr
+    assert "not waiting" not in broken.stderr and "env forget" not in broken.stderr
+
+    site.set("HOST=db2", "--wait")
+    assert "ready db2" in worker.log()
 
 
 def link(site, queues):
