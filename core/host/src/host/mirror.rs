@@ -152,6 +152,10 @@ impl Mirror {
     }
 
     /// Returns the revision of the files, or 0 before the first.
+    #[expect(
+        clippy::misnamed_getters,
+        reason = "a host reports no revision that only the journal has"
+    )]
     pub fn revision(&self) -> i64 {
         self.progress.get().files_revision
     }
