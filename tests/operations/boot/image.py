@@ -11,7 +11,7 @@ from operations.packages.machine import CACHE, mirror
 
 PACKAGES = (
     "linux-image-cloud-amd64 systemd-sysv udev dbus libpam-systemd php-fpm php-cli nginx cron supervisor sudo curl "
-    "iproute2 php-mbstring php-sqlite3 php-xml php-redis redis-server"
+    "iproute2"
 )
 JOB = "/usr/bin/php /var/www/shop/index.php"
 FILES = {
