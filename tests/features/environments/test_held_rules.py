@@ -62,7 +62,7 @@ def test_each_rule_of_an_application_host_keeps_what_it_had_until_its_revocation
     finding = until_held(store, "follows changes")
     assert "deleted, lost, name, narrowed;" in finding and "user grant-role host:NAME ROLE" in finding
     got = users.ctl(host, SHOP, "env", "get", PROD, "DB_PASSWORD")
-    assert not got.stdout and "permission to reveal" in got.stderr
+    assert (got.returncode, got.stdout) == (5, "")
     switch_off(host).start()
     eventually(lambda: passwords() == ["rotated"] * 3, "the mirrors after the reboot")
     assert read(users, host, "bin", f"{FOLDER}NAME") == "Shop"
