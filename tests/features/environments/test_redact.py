@@ -210,5 +210,6 @@ def test_a_shorter_generation_leaves_no_end_of_the_last_one(world):
     for value in LEAKED, "{}":
         host.ctl("put", KEY, value)
     # The files follow the journal a moment after the write.
-    harness.eventually(lambda: all(SECRET.encode() not in file.read_bytes() for file in host.dir.glob("mirror/recent.*")))
-    assert (host.dir / "mirror/recent.0").exists()
+    mirror = host.dir / "mirror"
+    harness.eventually(lambda: all(SECRET.encode() not in file.read_bytes() for file in mirror.glob("recent.*")))
+    assert (mirror / "recent.0").exists()
